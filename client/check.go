@@ -44,6 +44,9 @@ func (c *Client) Window(ctx context.Context, key string, limit int64, per time.D
 // runCheck applies the options and sends a check of a single limit. If the server makes no decision, the failure
 // mode applies.
 func (c *Client) runCheck(ctx context.Context, command string, spec *checkParams, options []Option) (Result, error) {
+	if w := findWaiter(ctx); w != nil {
+		return w.runSingleCheck(ctx, c, command, *spec, options)
+	}
 	if c.direct != nil && c.retry == 0 {
 		return c.runCheckDirect(ctx, command, spec, options)
 	}
@@ -147,6 +150,9 @@ func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []R
 		if all, each := c.tryLimitAllFromLoans(ctx, requests); each != nil {
 			return all, each, nil
 		}
+	}
+	if w := findWaiter(ctx); w != nil && len(requests) > 0 {
+		return w.runCheck(ctx, c, "LIMITALL", requests)
 	}
 	sentAt := time.Now()
 	if c.retry > 0 {

@@ -29,6 +29,9 @@ func TestWait(t *testing.T) {
 		{"up to the longest wait", []Result{refused(time.Second)}, nil, 0, 3500 * time.Millisecond, 4, 3 * time.Second, 3300 * time.Millisecond, refused(time.Second)},
 		{"no jitter past the deadline", []Result{refused(time.Second), allowed}, nil, time.Second + 1, 0, 2, time.Second, time.Second + 1, allowed},
 		{"no wait is no spinning", []Result{refused(0), refused(0), allowed}, nil, 0, 0, 3, 2 * time.Millisecond, 3 * time.Millisecond, allowed},
+		{"a delay", []Result{{Allowed: true, Delay: time.Second}}, nil, 0, time.Second, 1, time.Second, time.Second, allowed},
+		{"a delay beyond the bound", []Result{{Allowed: true, Delay: 3 * time.Second}}, nil, 0, time.Second, 1, 0, 0, Result{RetryAfter: 2 * time.Second, Reason: "quota"}},
+		{"open is no turn", []Result{{Allowed: true, Reason: "open"}, allowed}, nil, 0, 0, 2, time.Second / 2, time.Second, allowed},
 		{"an error", []Result{{}}, fault, 0, 0, 1, 0, 0, Result{}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

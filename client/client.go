@@ -42,6 +42,7 @@ type Client struct {
 	retriedLeases retriedLeases
 	slotQueues    slotQueues
 	streaks       streaks
+	pollers       pollers
 	closing       chan struct{} // closed when Close begins
 
 	queue        settlementQueue

@@ -95,6 +95,9 @@ func (c *Client) costIfFastPath(ctx context.Context, options []Option) (cost int
 	if c.direct == nil || c.direct.closed.Load() || c.breaker.failing.Load() || ctx.Err() != nil {
 		return 0, false
 	}
+	if findWaiter(ctx) != nil { // a waiter's check needs MaxWait
+		return 0, false
+	}
 	return costIfOnlyOption(options)
 }
 

@@ -2,13 +2,14 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// slotPollInterval is the longest pause between two peeks for a free slot. Jitter shortens each pause by up to half.
-// It is below streakPause, so that a peek falls into the pause of another process.
+// slotPollInterval is the longest pause between two polls, unless a client has many pollers. Jitter shortens each pause
+// by up to half. It is below streakPause, so that a poll falls into the pause of another process.
 const slotPollInterval = 100 * time.Millisecond
 
 // slotName identifies the slots that callers of Lease wait for. The policy includes the tier, because a slot can be
@@ -18,13 +19,21 @@ type slotName struct{ policy, key string }
 // slotQueue holds the callers of Lease that wait for the same slots. Only the waiter that has the turn polls, so the
 // load on the server does not grow with the number of waiters.
 type slotQueue struct {
+	pollers  *pollers
 	turn     chan struct{} // a lock that waiters can give up on; a waiter sends to take the turn
-	released chan struct{} // ends the pause before the next peek
+	released chan struct{} // ends the pause before the next poll
 	waiters  atomic.Int64  // changed only under slotQueues.mu
-	lastErr  atomic.Pointer[error]
 
-	// The turn guards these fields. They outlive a waiter, so that a row of short waits cannot keep postponing the peek.
-	nextPeek time.Time
+	// pollsWithCheck is set after a check has failed although a peek had shown a slot. A distant process would otherwise
+	// always come too late, because it needs two round trips.
+	pollsWithCheck atomic.Bool
+
+	mu      sync.Mutex
+	lastErr error         // the latest denial or outage
+	blocked chan struct{} // closed and replaced when a block begins or is extended, which may end some waits
+
+	// The turn guards these fields. They outlive a waiter, so that a row of short waits cannot keep postponing the poll.
+	nextPoll time.Time
 	free     int64 // the slots of the last peek for which no waiter has sent a check yet
 }
 
@@ -46,20 +55,21 @@ func (s *slotQueues) joinIfPresent(name slotName) *slotQueue {
 }
 
 // join adds a waiter whose check has failed with err, and creates the queue if necessary.
-func (s *slotQueues) join(name slotName, err error) *slotQueue {
+func (s *slotQueues) join(name slotName, p *pollers, err error) *slotQueue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	queue := s.byName[name]
 	if queue == nil {
-		queue = &slotQueue{turn: make(chan struct{}, 1), released: make(chan struct{}, 1)}
-		queue.schedulePeek()
+		queue = &slotQueue{pollers: p, turn: make(chan struct{}, 1), released: make(chan struct{}, 1), blocked: make(chan struct{})}
+		p.count.Add(1)
+		queue.schedulePoll()
 		if s.byName == nil {
 			s.byName = make(map[slotName]*slotQueue)
 		}
 		s.byName[name] = queue
 	}
 	queue.waiters.Add(1)
-	queue.lastErr.Store(&err)
+	queue.recordError(err)
 	return queue
 }
 
@@ -68,10 +78,11 @@ func (s *slotQueues) leave(name slotName, queue *slotQueue) {
 	defer s.mu.Unlock()
 	if queue.waiters.Add(-1) == 0 {
 		delete(s.byName, name)
+		queue.pollers.count.Add(-1)
 	}
 }
 
-// noteRelease makes the queue peek at once, because the slots of short jobs would otherwise be idle most of the time.
+// noteRelease makes the queue poll at once, because the slots of short jobs would otherwise be idle most of the time.
 func (s *slotQueues) noteRelease(name slotName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,7 +94,30 @@ func (s *slotQueues) noteRelease(name slotName) {
 	}
 }
 
-func (q *slotQueue) schedulePeek() { q.nextPeek = time.Now().Add(withJitter(slotPollInterval)) }
+func (q *slotQueue) schedulePoll() {
+	q.nextPoll = time.Now().Add(q.pollers.nextPause(slotPollInterval))
+}
+
+func (q *slotQueue) recordError(err error) {
+	if errors.Is(err, ErrUnavailable) {
+		q.pollers.noteOutage()
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	before, _ := q.lastErr.(slotDenial)
+	after, _ := err.(slotDenial)
+	q.lastErr = err
+	if after.until.Sub(before.until) > time.Second { // the end of one block varies with the latency of the replies
+		close(q.blocked)
+		q.blocked = make(chan struct{})
+	}
+}
+
+func (q *slotQueue) lastOutcome() (blocked <-chan struct{}, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.blocked, q.lastErr
+}
 
 // waitInQueue peeks and checks in the caller's turn, until a check is allowed or the wait ends. The end of the wait
 // does not interrupt a command in flight.
@@ -102,10 +136,14 @@ func (r *slotRequest) waitInQueue(ctx context.Context, queue *slotQueue) (*slotC
 			waiter.passTurn()
 		}
 		grant, err := r.checkOnce(ctx)
-		if ctx.Err() != nil || !r.client.mayEndByWaiting(err) {
+		if ctx.Err() != nil {
 			return grant, err
 		}
-		queue.lastErr.Store(&err)
+		waiter.planNextPoll(grant, err)
+		if !r.keepsWaitingAfter(err) {
+			return grant, err
+		}
+		queue.recordError(err)
 	}
 }
 
@@ -124,23 +162,36 @@ func (w *slotWaiter) passTurn() {
 	}
 }
 
-// awaitFreeSlot returns nil once the waiter has the turn and a peek has found a slot for the waiter.
+// planNextPoll follows a check. In an outage the queue returns to peeks, because each check may need a release.
+func (w *slotWaiter) planNextPoll(grant *slotCheck, err error) {
+	polledWithCheck := w.queue.pollsWithCheck.Swap(isNoSlot(err) || errors.Is(err, ErrOOM))
+	switch {
+	case !w.hasTurn:
+	case err != nil:
+		w.queue.schedulePoll()
+	case polledWithCheck && !grant.tookLast: // only a peek tells the next waiters how many slots are free
+		w.queue.nextPoll = time.Time{}
+	}
+}
+
+// awaitFreeSlot returns nil once the waiter has the turn and should send a check.
 func (w *slotWaiter) awaitFreeSlot(ctx context.Context) error {
 	queue := w.queue
 	for {
-		if !time.Now().Before(w.deadline) {
-			return *queue.lastErr.Load()
+		blocked, lastErr := queue.lastOutcome()
+		if !time.Now().Before(w.deadline) || !w.keepsWaitingAfter(lastErr) {
+			return lastErr
 		}
 		if w.hasTurn && queue.free > 0 {
 			return nil
 		}
-		// A nil channel is never ready, so the waiter awaits either the turn or the next peek.
+		// A nil channel is never ready, so the waiter awaits either the turn or the next poll.
 		turn := queue.turn
-		var peekDue <-chan time.Time
+		var pollDue <-chan time.Time
 		var released <-chan struct{}
 		if w.hasTurn {
 			turn = nil
-			peekDue = time.After(max(time.Until(queue.nextPeek), w.client.streaks.pauseLeft(w.name)))
+			pollDue = time.After(max(time.Until(queue.nextPoll), w.client.streaks.pauseLeft(w.name)))
 			released = queue.released
 		}
 		select {
@@ -149,14 +200,16 @@ func (w *slotWaiter) awaitFreeSlot(ctx context.Context) error {
 		case <-w.client.closing:
 			return errClosed
 		case <-w.timeout.C:
-			return *queue.lastErr.Load()
+			continue
+		case <-blocked:
+			continue
 		case turn <- struct{}{}:
 			w.hasTurn = true
 			continue
 		case <-released:
-			queue.nextPeek = time.Time{}
+			queue.nextPoll = time.Time{}
 			continue
-		case <-peekDue:
+		case <-pollDue:
 		}
 		if err := w.pollServer(ctx); err != nil {
 			return err
@@ -164,23 +217,28 @@ func (w *slotWaiter) awaitFreeSlot(ctx context.Context) error {
 	}
 }
 
-// pollServer sends one peek and stores the outcome in the queue. It returns an error that ends the wait. The next
-// waiter then peeks without a pause, so that such an error soon reaches the whole queue.
+// pollServer sends one peek and stores the outcome in the queue, unless the queue polls with the check itself. It
+// returns an error that ends the wait. The next waiter then peeks without a pause, so that such an error soon reaches
+// the whole queue.
 func (w *slotWaiter) pollServer(ctx context.Context) error {
-	free, err := w.peekFreeSlots(ctx)
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case err == nil:
-		err = slotDenial{reason: "quota"} // for the waiters that get none of the free slots
-	case !w.client.mayEndByWaiting(err):
-		return err
+	free := int64(1)
+	if !w.queue.pollsWithCheck.Load() {
+		var err error
+		free, err = w.peekFreeSlots(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			err = slotDenial{reason: "quota"} // for the waiters that get none of the free slots
+		case !w.keepsWaitingAfter(err):
+			return err
+		}
+		w.queue.recordError(err)
 	}
-	if w.client.streaks.pauseLeft(w.name) > 0 { // a release has begun the pause since the peek was due
+	if w.client.streaks.pauseLeft(w.name) > 0 { // a release has begun the pause since the poll was due
 		free = 0
 	}
 	w.queue.free = min(free, w.queue.waiters.Load())
-	w.queue.lastErr.Store(&err)
-	w.queue.schedulePeek()
+	w.queue.schedulePoll()
 	return nil
 }

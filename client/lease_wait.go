@@ -18,20 +18,23 @@ var ErrNoSlot = errors.New("client: no slot is free")
 //
 //	err := limits.Lease(ctx, "exports", "acme", time.Minute, export)
 //
-// If no slot is free, Lease waits for up to wait, and takes a freed slot within 300 ms. A wait of 0 or less tries once.
-// Waiting never causes a ban. The callers of one Client that wait for the same key form a queue, of which only the
-// first polls the server, at most 20 times a second. There is no order between processes, but a process that keeps a
-// key full for a second pauses for 150 ms. A command in flight is not interrupted, so if the server is silent, the call
-// can outlast wait or a cancellation by Options.Timeout.
+// If no slot is free, Lease waits for up to wait, and takes a freed slot within 300 ms. It also waits through an outage,
+// overload and full memory. A wait of 0 or less tries once. Waiting never causes a ban.
+//
+// The callers of one Client that wait for the same key form a queue, of which only the first polls the server, at most
+// 20 times a second. With more than 40 queues, each polls less often. There is no order between processes, but a process
+// that keeps a key full for a second pauses for 150 ms. A command in flight is not interrupted, so if the server is
+// silent, the call can outlast wait or a cancellation by Options.Timeout.
 //
 // Lease returns the error of work, joined with ErrLeaseLost if the lease was lost. If work has not run, the error is:
 //
-//   - ErrNoSlot at the end of the wait, or at once if waiting cannot help, as for a key that is blocked indefinitely
+//   - ErrNoSlot at the end of the wait, or at once if waiting cannot help, as for a block that outlasts the wait
 //   - ErrUnavailable, whatever Options.Mode is, if the server makes no decision until the end of the wait, or if the
 //     client is closed
 //   - the error of ctx, or an error of the request, such as ErrUnknownPolicy
 //
-// For an exempt key, and if shadow mode or the server's own failure mode allows the request, work runs without a slot.
+// For an exempt key, and if shadow mode allows the request, work runs without a slot. So it does under the server's
+// failure mode open, but only if the caller does not wait.
 func (c *Client) Lease(ctx context.Context, policy, key string, wait time.Duration, work func(context.Context) error) error {
 	request := slotRequest{client: c, name: slotName{policy, key}}
 	if wait > 0 {
@@ -84,11 +87,18 @@ type slotCheck struct {
 // slotDenial is the error of a denied check or peek.
 type slotDenial struct {
 	reason string
-	final  bool // waiting does not help
+	final  bool      // waiting does not help
+	until  time.Time // the end of a block or ban; zero if any release may end the denial
 }
 
 func (d slotDenial) Error() string { return fmt.Sprintf("%v (reason: %s)", ErrNoSlot, d.reason) }
 func (slotDenial) Unwrap() error   { return ErrNoSlot }
+
+// isNoSlot reports whether err is a denial that any release may end.
+func isNoSlot(err error) bool {
+	denial, ok := err.(slotDenial)
+	return ok && !denial.final && denial.until.IsZero()
+}
 
 // acquireSlot returns an allowed check, which the caller must pass to releaseSlot.
 func (r *slotRequest) acquireSlot(ctx context.Context) (*slotCheck, error) {
@@ -100,37 +110,39 @@ func (r *slotRequest) acquireSlot(ctx context.Context) (*slotCheck, error) {
 		if err := r.sleepThroughPause(ctx); err != nil {
 			return nil, err
 		}
-		grant, err := r.checkOnce(ctx)
-		if ctx.Err() != nil || !r.client.mayEndByWaiting(err) {
+		grant, err := r.checkFirst(ctx)
+		if ctx.Err() != nil || !r.keepsWaitingAfter(err) {
 			return grant, err
 		}
-		queue = r.client.slotQueues.join(r.name, err)
+		queue = r.client.slotQueues.join(r.name, &r.client.pollers, err)
 	}
 	defer r.client.slotQueues.leave(r.name, queue)
-	return r.waitInQueue(ctx, queue)
+	grant, err := r.waitInQueue(ctx, queue)
+	return grant, asUnavailable(err)
+}
+
+// checkFirst makes a waiter's first check. In a known outage it peeks before, so that waiters who come and go leave no
+// releases in the settlement queue.
+func (r *slotRequest) checkFirst(ctx context.Context) (*slotCheck, error) {
+	if r.client.pollers.sawOutage() {
+		if _, err := r.peekFreeSlots(ctx); errors.Is(err, ErrUnavailable) {
+			return nil, err
+		}
+	}
+	return r.checkOnce(ctx)
 }
 
 // sleepThroughPause waits until the pause after a streak has ended, or the caller's wait.
 func (r *slotRequest) sleepThroughPause(ctx context.Context) error {
-	pause := min(r.client.streaks.pauseLeft(r.name), time.Until(r.deadline))
-	if pause <= 0 {
-		return nil
-	}
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(pause):
-		return nil
-	}
+	return r.client.sleep(ctx, min(r.client.streaks.pauseLeft(r.name), time.Until(r.deadline)))
 }
 
-// mayEndByWaiting reports whether err is a denial or an outage that may be over at a later check.
-func (c *Client) mayEndByWaiting(err error) bool {
+// keepsWaitingAfter reports whether err is a denial or an outage that may be over before the caller's deadline.
+func (r *slotRequest) keepsWaitingAfter(err error) bool {
 	if denial, ok := err.(slotDenial); ok {
-		return !denial.final
+		return !denial.final && denial.until.Before(r.deadline)
 	}
-	_, timedOut := errors.AsType[timeoutError](err) // also if an open circuit breaker repeats the timeout of a direct call
-	return err != errNoServer && (timedOut || c.isRetryable(err))
+	return r.client.mayEndByWaiting(err)
 }
 
 // checkOnce asks for a slot under a new ID. Neither a loan nor Options.Mode decides. After an error, the check holds
@@ -144,6 +156,9 @@ func (r *slotRequest) checkOnce(ctx context.Context) (*slotCheck, error) {
 		left := max(time.Until(r.deadline), time.Millisecond)
 		MaxWait(left)(&q) // tells the server that the caller waits, so that a denial does not count towards a ban
 		window = min(window, left)
+		var p *poller
+		ctx, p = c.pollers.newPoller(ctx)
+		defer p.leave()
 	}
 	o := c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome {
 		q.sentAt = time.Now()
@@ -211,7 +226,7 @@ func (r *slotRequest) peekFreeSlots(ctx context.Context) (int64, error) {
 	case result.Reason == "ok" || result.Reason == "local":
 		return max(result.Remaining, 1), nil
 	}
-	return limit.MaxUnits, nil // an exemption, shadow mode and the failure mode open allow every caller
+	return limit.MaxUnits, nil // an exemption and shadow mode allow every caller
 }
 
 // errorOfResult returns nil if the reply to a check or a peek lets the work run.
@@ -219,12 +234,16 @@ func (r *slotRequest) errorOfResult(result *Result, reply any) error {
 	switch {
 	case !isLeaseReply(reply) && !isFailureModeReason(result.Reason): // in an outage, a node may not know the algorithm
 		return fmt.Errorf("client: policy %q is not a concurrency policy: use Limit or Reserve", r.name.policy)
+	case result.Reason == "closed", result.Reason == "open" && !r.deadline.IsZero():
+		return errFailureMode
 	case result.Allowed:
 		return nil
-	case result.Reason == "closed":
-		return errFailureMode
 	}
-	return slotDenial{reason: result.Reason, final: result.RetryAfter == Never}
+	denial := slotDenial{reason: result.Reason, final: result.RetryAfter == Never}
+	if result.Reason == "blocked" || result.Reason == "banned" {
+		denial.until = time.Now().Add(result.RetryAfter)
+	}
+	return denial
 }
 
 // releaseSlot ends whatever a check holds or may hold, even if ctx has ended.

@@ -29,6 +29,14 @@ func slotServer(free int) func([]string) any {
 	}
 }
 
+// failOpen is a node without a quorum, under the failure mode open.
+func failOpen(args []string) any {
+	if args[0] == "LIMIT" {
+		return []any{1, 5, 0, 0, 0, "open", nil}
+	}
+	return noQuorum
+}
+
 func mustNotRun(t *testing.T) func(context.Context) error {
 	return func(context.Context) error {
 		t.Error("the work has run")
@@ -129,7 +137,15 @@ func TestLeaseWaitsThroughAnOutageInEveryMode(t *testing.T) {
 		}
 		return noQuorum
 	}
-	faults := map[string]func([]string) any{"no quorum": always(noQuorum), "silence": always(silence{}), "fail closed": failClosed}
+	faults := map[string]func([]string) any{
+		"no quorum": always(noQuorum), "silence": always(silence{}), "fail closed": failClosed, "fail open": failOpen,
+		"full memory": func(args []string) any {
+			if slices.Contains(args, "ID") {
+				return full
+			}
+			return slotServer(1)(args)
+		},
+	}
 	for name, fault := range faults {
 		for _, o := range []Options{{}, {Mode: Open}, {Mode: Closed}, {Mode: Local}, {Mode: Policy, Retry: 5 * time.Second}} {
 			bubble(t, o, fault, func(t *testing.T, f *fake, c *Client) {
@@ -308,4 +324,69 @@ func TestABusyProcessLeavesTheSlotToOthers(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The other process leaves the slot free for 150 ms after each second, and a round trip takes 170 ms.
+func TestADistantWaiterGetsASlot(t *testing.T) {
+	const oneWay = 85 * time.Millisecond
+	bubble(t, Options{Timeout: time.Second}, nil, func(t *testing.T, f *fake, c *Client) {
+		began := time.Now()
+		f.set(false, func(args []string) any {
+			time.Sleep(oneWay)
+			defer time.Sleep(oneWay)
+			if time.Since(began)%(maxStreak+streakPause) < maxStreak {
+				return slotServer(0)(args)
+			}
+			return slotServer(1)(args)
+		})
+		if err := c.Lease(t.Context(), "p", "k", 5*time.Minute, work(0)); err != nil {
+			t.Error(err)
+		}
+		for _, command := range f.took() {
+			if strings.Contains(command, " ID ") && !strings.Contains(command, "MAXWAIT") {
+				t.Errorf("%s counts towards a ban", command)
+			}
+		}
+	})
+}
+
+func TestAQueueThatPollsWithChecksReturnsToPeeksInAnOutage(t *testing.T) {
+	alwaysTooLate := func(args []string) any {
+		if slices.Contains(args, "PEEK") {
+			return slotServer(1)(args)
+		}
+		return slotServer(0)(args)
+	}
+	bubble(t, Options{}, alwaysTooLate, func(t *testing.T, f *fake, c *Client) {
+		time.AfterFunc(10*time.Second, func() {
+			if sent := f.took(); len(sent) > 10*20 {
+				t.Errorf("sent %d commands in 10 s", len(sent))
+			}
+			f.set(false, failOpen)
+		})
+		err := c.Lease(t.Context(), "p", "k", time.Minute, mustNotRun(t))
+		if queued := c.Stats().Queued; !errors.Is(err, ErrUnavailable) || queued != 1 {
+			t.Errorf("got %v, and %d releases are queued", err, queued)
+		}
+	})
+}
+
+func TestABlockEndsTheWaitsThatItOutlasts(t *testing.T) {
+	bubble(t, Options{}, slotServer(0), func(t *testing.T, f *fake, c *Client) {
+		began := time.Now()
+		var callers sync.WaitGroup
+		callers.Go(func() { _ = c.Lease(t.Context(), "p", "k", 2*time.Minute, mustNotRun(t)) })
+		synctest.Wait()
+		time.AfterFunc(time.Second, func() { f.set(false, always([]any{0, 5, 0, 60_000, 60_000, "blocked", nil})) })
+		for range 2 { // the second arrives during the block
+			err := c.Lease(t.Context(), "p", "k", 30*time.Second, mustNotRun(t))
+			if took := time.Since(began); !errors.Is(err, ErrNoSlot) || took > time.Second+slotPollInterval {
+				t.Errorf("got %v after %v", err, took)
+			}
+		}
+		callers.Wait()
+		if took := time.Since(began); took < time.Minute {
+			t.Errorf("a wait that outlasts the block has ended after %v", took)
+		}
+	})
 }

@@ -160,24 +160,27 @@ func validateReserveArgs(requests []Request, given *checkParams) error {
 
 // runCheck sends the requests and sets the results. rows are the server's decisions, each in the form of LIMIT's reply.
 func (r *Reservation) runCheck(ctx context.Context, requests []Request) (o outcome, rows []any, err error) {
-	c, q := r.client, &requests[0].q
+	c, command := r.client, "LIMITALL"
 	if len(requests) == 1 {
-		o = c.sendCheck(ctx, c.retryWindow(q.ttl), "LIMIT", requests)
-		r.Result, err = c.handleCheckReply(q, o.reply, o.err)
-		if err == nil && o.err == nil {
-			rows = []any{o.reply}
-		}
-		r.Each = []Result{r.Result}
-		return o, rows, err
+		command = "LIMIT"
 	}
-	o = c.sendCheck(ctx, c.retryWindow(q.ttl), "LIMITALL", requests)
-	r.Result, r.Each, err = c.handleLimitAllReply(requests, q.sentAt, o.reply, o.err)
-	if err == nil && o.err == nil {
-		for _, row := range o.reply.([]any)[3].([]any) { // parseLimitAllReply has checked the shape
+	var results checkResults
+	if w := findWaiter(ctx); w != nil {
+		results = w.awaitDecision(ctx, c, command, requests)
+	} else {
+		results = c.decideCheck(ctx, c.retryWindow(requests[0].q.ttl), command, requests)
+	}
+	r.Result, r.Each, o = results.all, results.each, results.outcome
+	switch {
+	case results.err != nil || o.err != nil:
+	case command == "LIMIT":
+		rows = []any{o.reply}
+	default:
+		for _, row := range o.rows { // parseLimitAllReply has checked the shape
 			rows = append(rows, row.([]any)[1:])
 		}
 	}
-	return o, rows, err
+	return o, rows, results.err
 }
 
 // initialSettlementState infers from the check's outcome whether the server has charged request i.

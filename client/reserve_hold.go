@@ -89,7 +89,8 @@ func (r *Reservation) startRenewals(ctx context.Context, ttl time.Duration) {
 // endLeases stops the renewals, and releases the leases that a settlement does not reach. It does not wait for a
 // renewal in flight, which a silent server would delay.
 func (r *Reservation) endLeases() {
-	if first := !r.released.Swap(true); first {
+	first := !r.released.Swap(true)
+	if first {
 		r.client.releaseLocalLeases(r.localLeases)
 	}
 	if r.leases != nil {

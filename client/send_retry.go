@@ -73,8 +73,11 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		o.reply, o.err = last.reply, last.err
 		o.health = cmp.Or(last.health, o.health) // keep the earlier health if the last attempt was inconclusive
 		o.unknown = o.unknown || last.unknown
-		pause := withJitter(backoff)
-		if last.final || !c.isRetryable(o.err) || pause >= time.Until(end) {
+		if last.final || !c.isRetryable(o.err) {
+			return o
+		}
+		pause := retryPause(ctx, backoff)
+		if pause >= time.Until(end) {
 			return o
 		}
 		if backoff == minBackoff { // only now, because most calls need no retry and no second timer
@@ -132,7 +135,7 @@ func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, t
 		}
 		if last.err != nil {
 			missedShard = missedShard || reply.IsLostShard(last.err)
-			last.final = c.isInKnownOutage(began, &last)
+			last.final = c.isInKnownOutage(began, &last) || last.final
 		}
 		return last
 	})

@@ -172,7 +172,7 @@ func TestACancellationThatFindsNoReceiptIsALossOnlyIfOneMayHaveExpired(t *testin
 	for outage, want := range map[time.Duration]string{20 * time.Second: "", 40 * time.Second: "p:k 0 expired maybe"} {
 		l := watchLosses(t)
 		bubble(t, Options{Retry: time.Second, OnUnsettled: l.add}, always(lostReply), func(t *testing.T, f *fake, c *Client) {
-			_, _ = c.Limit(t.Context(), "p", "k")
+			_, _ = c.Limit(t.Context(), "p", "k", TTL(30*time.Second))
 			time.Sleep(outage)
 			if c.Stats().Queued != 1 {
 				t.Errorf("after %v: %+v", outage, c.Stats())

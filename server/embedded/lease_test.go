@@ -151,7 +151,8 @@ func TestWhatLeaseDoesUnderEachPolicy(t *testing.T) {
 		"exempt":           {setup: full + "; OVERRIDE SET p k OPEN", wait: time.Minute},
 		"blocked for good": {setup: full + "; OVERRIDE SET p k BLOCK", wait: time.Minute, want: client.ErrNoSlot},
 		"blocked for 5 s":  {setup: "POLICY SET p concurrency 1 1h; OVERRIDE SET p k BLOCK FOR 5s", wait: time.Minute, after: 5 * time.Second},
-		"banned for 1 h":   {setup: "POLICY SET p concurrency 1 1s BAN 1 1m 1h; LIMIT p k; LIMIT p k", wait: time.Minute, want: client.ErrNoSlot, after: time.Minute},
+		"blocked for 1 h":  {setup: "POLICY SET p concurrency 1 1h; OVERRIDE SET p k BLOCK FOR 1h", wait: time.Minute, want: client.ErrNoSlot},
+		"banned for 1 h":   {setup: "POLICY SET p concurrency 1 1s BAN 1 1m 1h; LIMIT p k; LIMIT p k", wait: time.Minute, want: client.ErrNoSlot},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLeaseClients(t, func(t *testing.T, s *Server, c *client.Client) {

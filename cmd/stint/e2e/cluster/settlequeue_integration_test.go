@@ -124,7 +124,7 @@ func TestAReservationThatArrivesAfter45SecondsIsNotBilled(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, cl *harness.Cluster) {
 		g := cl.AddGroup("n", 3)
 		startForReserving(g...)
-		c := newReserver(t, cl, goclient.Options{}, g...)
+		c := newReserver(t, cl, goclient.Options{Retry: -1}, g...)
 		c.holds("k", 0, 0)
 		cl.SetFault("app", g[0].Name, testnet.Fault{Hold: true})
 		_, err := c.Reserve(t.Context(), estimate("k")[:1])
