@@ -1,7 +1,7 @@
 // The package ships only as CommonJS, which `import` can also load.
 import { removeRequireShim } from "./runtime.js";
 
-export { addressKey } from "./web/address.js";
+export { addressKey } from "./address.js";
 export type { Unsettled } from "./calls/backlog.js";
 export { AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy } from "./errors.js";
 export { header, plainHeader, secretHeader, secretKey } from "./web/keys.js";

@@ -1,7 +1,9 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import { Backlog, type Unsettled } from "./calls/backlog.js";
+import { BlockCache } from "./calls/blocks.js";
 import { cancelCheck, withdrawOnAbort } from "./calls/cancel.js";
+import { ModeLearner } from "./calls/learner.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./calls/plans.js";
 import { type MakeCheck, PolicyCache } from "./calls/policies.js";
 import { PollBudget } from "./calls/polling.js";
@@ -94,7 +96,7 @@ export interface LeaseOptions {
 type Block<T> = (reservation: Reservation) => T | PromiseLike<T>;
 type LeaseBlock<T> = (signal: AbortSignal) => T | PromiseLike<T>;
 
-/** A client of stint. Make one for the process and share it. It connects at the first call. */
+/** A client of stint. Make one for the process and share it. It connects at the first call, or once it has middleware. */
 export class Limiter {
   readonly #transport: Transport;
   /**
@@ -110,6 +112,8 @@ export class Limiter {
   readonly #backlog: Backlog;
   readonly #accounts: OpenAccounts;
   readonly #policies = new PolicyCache();
+  readonly #blocks = new BlockCache();
+  readonly #learner: ModeLearner;
   readonly #makeCheck: MakeCheck = (limits, needsId) => this.#makeCheckCall(limits, needsId ? this.#newId() : this.#optionalId());
   readonly #idPrefix = randomBytes(12).toString("base64url");
   #ids = 0;
@@ -128,17 +132,20 @@ export class Limiter {
     this.#transport = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#grants = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
-    const pollBudget = new PollBudget();
-    this.#waiters = new Waiters(this.#transport, this.#backlog, pollBudget, this.#makeCheck);
-    this.#slotWaiters = new SlotWaiters(this.#transport, this.#backlog, pollBudget);
+    this.#learner = new ModeLearner(endpoints, this.#policies, this.#makeCheck);
+    this.#transport.onReconnect = () => this.#learner.refreshSoon();
+    const queueParts = { transport: this.#transport, budget: new PollBudget(), blocks: this.#blocks };
+    this.#waiters = new Waiters(queueParts, this.#backlog, this.#makeCheck);
+    this.#slotWaiters = new SlotWaiters(queueParts, this.#backlog);
     this.#accounts = new OpenAccounts(this.#backlog, this.#log);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
   }
 
   /**
-   * Checks at the application's start that these policies can be used, and learns their failure modes for the middleware. It
-   * charges nothing. Throws UnknownPolicy or AuthError for a wrong setup, and otherwise Unavailable in an outage.
+   * Checks at the application's start that these policies can be used, and learns their failure modes for middleware whose
+   * functions name them. It charges nothing. Throws UnknownPolicy or AuthError for a wrong setup, and otherwise Unavailable in an
+   * outage.
    */
   async require(...policies: string[]): Promise<void> {
     if (policies.length === 0) throw new InvalidRequest("require needs at least one policy");
@@ -150,7 +157,10 @@ export class Limiter {
     if (worst) throw worst;
   }
 
-  /** Checks a request against a policy, and charges it if it is allowed. A denial does not throw: test `allowed`. */
+  /**
+   * Checks a request against a policy, and charges it if it is allowed. A denial does not throw: test `allowed`. In an outage, a
+   * key that was seen blocked or banned stays denied.
+   */
   limit(policy: string, key: string, cost?: number): Promise<Result>;
   /** Checks a request against up to 64 limits. If one denies, none is charged. */
   limit(limits: readonly Limit[]): Promise<Result>;
@@ -163,7 +173,12 @@ export class Limiter {
   async peek(policy: string, key: string, options: PeekOptions = {}): Promise<Result> {
     checkOptions(options, ["cost"]);
     const { cost = 1 } = options;
-    return parsePeek(policy, await this.#transport.send(this.#makePeekCall(policy, key, cost)));
+    const parse = (reply: unknown) => parsePeek(policy, reply);
+    const outcome = await this.#transport.send(this.#makePeekCall(policy, key, cost)).then(parse, (error: Error) => error);
+    const denial = this.#blocks.review([{ policy, key, cost }], outcome);
+    if (denial) return { ...denial, headers: {}, body: "" };
+    if (outcome instanceof Error) throw outcome;
+    return outcome;
   }
 
   /** Checks a request against a token bucket without a policy, as in `throttle("alice", 20, "100/m")`. The result has no headers. */
@@ -312,6 +327,7 @@ export class Limiter {
   /** Ends the blocks of a key. Its usage and its other overrides stay. */
   async unblock(policy: string, key: string): Promise<void> {
     await this.#sendChange(makeOverrideDel(policy, key, "BLOCK"));
+    this.#blocks.forgetBlock(policy, key);
   }
 
   /** Returns the overrides and blocks of a key, beginning with the one that applies. */
@@ -326,6 +342,7 @@ export class Limiter {
    */
   async close(): Promise<void> {
     this.#closed = true;
+    this.#learner.stop();
     // A waiter ends when it tries to send its next command.
     this.#waiters.wakeAll();
     this.#slotWaiters.wakeAll();
@@ -336,19 +353,30 @@ export class Limiter {
 
   /** @internal The limiter's components that middleware uses. */
   get parts() {
-    return { policies: this.#policies, transport: this.#transport, backlog: this.#backlog, makeCheck: this.#makeCheck };
+    return { policies: this.#policies, learner: this.#learner, blocks: this.#blocks, transport: this.#transport, backlog: this.#backlog, makeCheck: this.#makeCheck };
   }
 
   /** Sends the check. After a denial or an error, cancels any charges in the background. */
   async #sendCheck(call: Call, limits: Limits, parse = parseCheck): Promise<Result> {
+    let outcome: Result | Error;
     try {
-      const result = parse(await this.#transport.send(call));
-      if (!result.allowed) cancelCheck(this.#backlog, call, limits, result);
-      return result;
+      outcome = parse(await this.#transport.send(call));
     } catch (error) {
-      cancelCheck(this.#backlog, call, limits, error as Error);
-      throw error;
+      outcome = error as Error;
     }
+    if (outcome instanceof Error || !outcome.allowed) cancelCheck(this.#backlog, call, limits, outcome);
+    return this.#enforceKnownBlocks(call, limits, outcome);
+  }
+
+  /** Returns or throws the outcome of a check, unless a known block replaces it. */
+  #enforceKnownBlocks(call: Call, limits: Limits, outcome: Result | Error): Result {
+    const denial = this.#blocks.review(limits, outcome);
+    if (outcome instanceof Error) {
+      if (denial) return denial;
+      throw outcome;
+    }
+    if (denial && outcome.allowed) cancelCheck(this.#backlog, call, limits, outcome);
+    return denial ?? outcome;
   }
 
   /** Sends a check with an ID, and keeps track of its receipts and leases if it is allowed. */
@@ -357,7 +385,8 @@ export class Limiter {
     const call = this.#makeCheckCall(limits, id, ttlMs);
     const tracked = new TrackedCheck(this.#transport, this.#backlog, id, call, limits);
     tracked.keepsAlive = keepsAlive;
-    const decision = givenId === undefined ? this.#sendCheck(call, limits) : checkWithGivenId(this.#transport, this.#backlog, call, limits);
+    const enforce = (outcome: Result | Error) => this.#enforceKnownBlocks(call, limits, outcome);
+    const decision = givenId === undefined ? this.#sendCheck(call, limits) : checkWithGivenId(this.#transport, this.#backlog, call, limits).then(enforce, enforce);
     const result = await withdrawOnAbort(decision, call, signal);
     if (result.allowed) tracked.recordResult(result);
     return { result, tracked };

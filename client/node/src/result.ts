@@ -197,14 +197,14 @@ function retryAfter(allowed: boolean, wait: number): number | null {
   return allowed ? 0 : wait < 0 ? null : wait;
 }
 
-function makeResult(status: number, headers: Result["headers"], body: string, wait: number, limits: LimitResult[]): Result {
+export function makeResult(status: number, headers: Result["headers"], body: string, wait: number, limits: LimitResult[]): Result {
   const allowed = status === 200;
   const { limit, remaining, resetMs, reason } = limits.reduce(tighterLimit);
   const delayMs = allowed ? wait : 0;
   return { allowed, status, limit, remaining, retryAfterMs: retryAfter(allowed, wait), delayMs, resetMs, reason, headers, body, limits };
 }
 
-function tighterLimit(a: LimitResult, b: LimitResult): LimitResult {
+export function tighterLimit(a: LimitResult, b: LimitResult): LimitResult {
   if (a.allowed !== b.allowed) return a.allowed ? b : a;
   if (a.allowed) return b.remaining < a.remaining ? b : a;
   return (b.retryAfterMs ?? Infinity) > (a.retryAfterMs ?? Infinity) ? b : a;

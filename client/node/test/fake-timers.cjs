@@ -49,7 +49,7 @@ async function callAll(limiter, run) {
   while (!(await run(meter.next())).done) jump(HOUR);
   await run(limiter.lease("jobs", key, () => limiter.peek("jobs", key)));
 
-  const server = express().use(rateLimit({ limiter, policy: "jobs", key: () => key, fail: "closed" })).use((_, res) => res.end()).listen(0, "127.0.0.1");
+  const server = express().use(rateLimit({ limiter, policy: "jobs", key: () => key, onError: console.error })).use((_, res) => res.end()).listen(0, "127.0.0.1");
   await new Promise((resolve) => server.on("listening", resolve));
   const response = await run(new Promise((resolve) => http.get({ host: "127.0.0.1", port: server.address().port, agent: false }, resolve)));
   assert.equal(response.resume().statusCode, 200);

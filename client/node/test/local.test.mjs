@@ -10,7 +10,7 @@ test("the middleware releases a local lease once, and never renews it", async (t
   const sidecar = await startNode(t, (command) => (command[0] === "check" ? grantLocally(command) : DOWN));
   const { limiter, pass } = setUp(t, [sidecar]);
   const log = captureLog(t);
-  const response = sendRequest({ limiter, policy: "api" });
+  const response = sendRequest({ limiter, policy: "api", fail: "closed" });
   await pass(2000);
   assert.equal(response.statusCode, 200);
   assert.equal(sidecar.commands.length, 1);

@@ -5,7 +5,7 @@ import { createRequire } from "node:module";
 import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { listen, startServer } from "./helpers.mjs";
+import { listen, startServer, until } from "./helpers.mjs";
 import { decision, startNode } from "./scripted.mjs";
 
 const server = await startServer();
@@ -54,6 +54,17 @@ test("a script lives for as long as it waits for a slot, and no longer", async (
   await server.send("POLICY SET slots concurrency 1 1m");
   await server.send("LIMIT slots held ID other");
   assert.equal(await run("slots", server.url), "Denied ran ran\n");
+});
+
+test("middleware that learns failure modes keeps no process alive, and logs nothing", async (t) => {
+  const [healthy, silent, stopped] = [await startNode(t), await startNode(t), await startNode(t)];
+  healthy.probe = () => [...decision(), ["closed"]];
+  silent.probe = () => undefined;
+  stopped.stop();
+  const script = execute("middleware", healthy.url, silent.url, stopped.url);
+  await until(() => healthy.probes.length > 0 && silent.probes.length > 0);
+  script.child.stdin.end();
+  assert.deepEqual({ ...(await script) }, { stdout: "idle\n", stderr: "" });
 });
 
 test("cluster workers share a limit, and no IDs", async () => {

@@ -32,27 +32,29 @@ test("require learns every mode that it can, and a missing right outranks an out
     "login@pro": [429, [], "", -1, [["login", 0, 0, 0, -1, 0, "quota"]], ["closed"]],
     api: [...decision(), ["open"]],
   };
-  const node = await startNode(t, ([, policy]) => replies[policy]);
+  const node = await startNode(t);
+  node.probe = ([, policy]) => replies[policy];
   const { limiter, pass } = setUp(t, [node], { timeoutMs: 1000 });
   captureLog(t);
   const call = watch(limiter.require(...Object.keys(replies)));
   await pass(1500);
   assertOutcome(call, AuthError, 1000, 1500);
   assert.match(call.error.message, /"secret".*NOPERM/);
-  assert.deepEqual(new Set(node.commands.map(([name]) => name)), new Set(["check"]));
+  assert.deepEqual(node.commands, []);
 
-  node.reply = () => DOWN;
+  node.reply = node.probe = () => DOWN;
   const responses = ["login", "api"].map((policy) => sendRequest({ limiter, policy }));
   await pass(1100);
   assert.deepEqual(responses.map(({ statusCode }) => statusCode), [503, 200]);
 });
 
 test("to require, a failure mode's answer is an outage that still shows the mode", async (t) => {
-  const node = await startNode(t, () => [...decision("local"), ["local"]]);
+  const node = await startNode(t);
+  node.probe = () => [...decision("local"), ["local"]];
   const { limiter, pass } = setUp(t, [node], { timeoutMs: 1000 });
   captureLog(t);
   await assert.rejects(limiter.require("api"), Unavailable);
-  node.reply = () => DOWN;
+  node.reply = node.probe = () => DOWN;
   const response = sendRequest({ limiter, policy: "api" });
   await pass(1100);
   assert.equal(response.statusCode, 503);

@@ -18,6 +18,9 @@ if (mode === "once") {
     globalThis.meter.next();
     if (mode === "stream exit") process.exit();
   });
+} else if (mode === "middleware") {
+  for (const url of urls) require("stint/express").rateLimit({ limiter: new Limiter(url), policy: "api" });
+  process.stdin.on("end", () => console.log("idle")).resume();
 } else if (mode === "slots") {
   const limiter = new Limiter(urls[0]);
   const job = (key, timeoutMs) => limiter.lease("slots", key, { timeoutMs }, () => "ran").catch((error) => error.name);

@@ -18,9 +18,12 @@ export function encode(value) {
   return typeof value === "number" ? `:${value}\r\n` : `$${value.length}\r\n${value}\r\n`;
 }
 
-/** A node that replies to each command but HELLO with what `node.reply` returns. After undefined, the connection is silent. */
+/**
+ * A node that replies to each command but HELLO with what `node.reply` returns. After undefined, the connection is silent. The probes
+ * of policies go to `node.probe` and `node.probes` instead.
+ */
 export async function startNode(t, reply = () => decision(), port = 0) {
-  const node = { reply, hello: [], commands: [], connections: 0 };
+  const node = { reply, hello: [], commands: [], probe: () => new Error("ERR unknown policy"), probes: [], connections: 0 };
   const serve = (socket) => {
     node.connections++;
     let [lines, rest, silent] = [[], "", false];
@@ -29,8 +32,9 @@ export async function startNode(t, reply = () => decision(), port = 0) {
       rest = lines.pop();
       while (lines.length > 2 * Number(lines[0]?.slice(1))) {
         const command = lines.splice(0, 1 + 2 * Number(lines[0].slice(1))).filter((_, i) => i > 0 && i % 2 === 0);
-        if (command[0] !== "hello") node.commands.push(command);
-        const answer = command[0] === "hello" ? node.hello : node.reply(command, socket);
+        const [received, respond] = command[2] === "stint-require" ? [node.probes, node.probe] : [node.commands, node.reply];
+        if (command[0] !== "hello") received.push(command);
+        const answer = command[0] === "hello" ? node.hello : respond(command, socket);
         if (!(silent ||= answer === undefined)) socket.write(encode(answer));
       }
     });
@@ -96,8 +100,8 @@ export function assertOutcome(outcome, want, leastMs, mostMs = leastMs) {
 }
 
 /** Passes a request to middleware. The result gets the `statusCode`, which is 200 if the handler runs. */
-export function sendRequest(options) {
+export function sendRequest(options, ip = "192.0.2.1") {
   const response = Object.assign(new EventEmitter(), { setHeader() {}, getHeader() {}, destroy() {}, end: () => response.emit("finish") });
-  rateLimit(options)({ ip: "192.0.2.1", headers: {}, socket: new EventEmitter() }, response, (error) => (response.statusCode = error ? 500 : 200));
+  rateLimit(options)({ ip, headers: {}, socket: new EventEmitter() }, response, (error) => (response.statusCode = error ? 500 : 200));
   return response;
 }

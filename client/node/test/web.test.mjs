@@ -13,7 +13,7 @@ import { rateLimit as plugin, rateLimitHook } from "stint/fastify";
 import { captureLog, newLimiter, startServer, turn, until } from "./helpers.mjs";
 import { decision, setUp, startNode } from "./scripted.mjs";
 
-const { isNetwork } = await import(new URL("web/address.js", import.meta.resolve("stint")));
+const { isNetwork } = await import(new URL("address.js", import.meta.resolve("stint")));
 const { FailureModeCache } = await import(new URL("calls/modes.js", import.meta.resolve("stint")));
 
 const PREFLIGHT = { origin: "https://page.example", "access-control-request-method": "GET" };

@@ -3,7 +3,7 @@ import type { Transport } from "../connection/transport.js";
 import { AuthError, type StintError, Unavailable } from "../errors.js";
 import { stripTier } from "../names.js";
 import { isFailureModeReason, type Limits, parseCheck, type Result } from "../result.js";
-import { FailureModeCache } from "./modes.js";
+import { FailureModeCache, WatchedPolicies } from "./modes.js";
 
 /** Bounds `#seenPolicies`, because a policy callback can return any number of distinct names. */
 const MAX_SEEN = 4096;
@@ -12,25 +12,41 @@ const REQUIRE_KEY = "stint-require";
 /** Builds a CHECK, with a request ID if `needsId` or the limiter's option `requestIds` is set. */
 export type MakeCheck = (limits: Limits, needsId: boolean) => Call;
 
-/** What `require` and the middleware of a limiter have learned about policies. */
+/** Builds a check of cost 0 that verifies a policy and returns its failure mode. It never needs cancelling. */
+export function makeProbe(makeCheck: MakeCheck, policy: string): Call {
+  const call = makeCheck(listProbeLimits(policy), true);
+  call.args.push("WITH", "MODES");
+  return call;
+}
+
+function listProbeLimits(policy: string): Limits {
+  return [{ policy, key: REQUIRE_KEY, cost: 0 }];
+}
+
+/** What `require`, the probes and the middleware of a limiter have learned about policies. */
 export class PolicyCache {
+  readonly watched = new WatchedPolicies();
+
   readonly #modes = new FailureModeCache();
   /** The names, without tiers, of the known concurrency policies, whose checks need a request ID. */
   readonly #leasePolicies = new Set<string>();
   /** All policies for which the middleware has seen a result, and so knows whether they take leases. */
   readonly #seenPolicies = new Set<string>();
 
-  /** Verifies a policy and learns its failure mode with a check of cost 0, which never needs cancelling. */
   async requirePolicy(transport: Transport, makeCheck: MakeCheck, policy: string): Promise<void> {
-    const limits = [{ policy, key: REQUIRE_KEY, cost: 0 }];
-    const call = makeCheck(limits, true);
-    call.args.push("WITH", "MODES");
+    const call = makeProbe(makeCheck, policy);
+    this.watched.add(policy);
     const reply = await transport.send(call).catch((error: StintError) => {
       throw error instanceof AuthError ? new AuthError(`policy "${policy}" cannot be checked: ${error.message}`, { cause: error }) : error;
     });
-    const result = parseCheck(reply);
-    this.learnFromReply(limits, result, reply);
+    const result = this.learnFromProbe(policy, reply);
     if (isFailureModeReason(result.reason)) throw new Unavailable(`stint is unavailable: the server could not check policy "${policy}" and applied its failure mode`);
+  }
+
+  learnFromProbe(policy: string, reply: unknown): Result {
+    const result = parseCheck(reply);
+    this.learnFromReply(listProbeLimits(policy), result, reply);
+    return result;
   }
 
   learnFromReply(limits: Limits, result: Result, reply: unknown): void {

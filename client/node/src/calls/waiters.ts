@@ -1,14 +1,12 @@
 import { clock } from "../clock.js";
 import type { Call } from "../connection/call.js";
-import type { Transport } from "../connection/transport.js";
 import { Denied } from "../errors.js";
 import { type Limit, parseCheck, type Result } from "../result.js";
 import { MAX_TIMER_MS } from "../timers.js";
 import type { Backlog } from "./backlog.js";
 import { cancelCheck } from "./cancel.js";
 import type { MakeCheck } from "./policies.js";
-import type { PollBudget } from "./polling.js";
-import { type Waiter, WaitQueue, WaitQueues } from "./waitqueue.js";
+import { type QueueParts, type Waiter, WaitQueue, WaitQueues } from "./waitqueue.js";
 
 /** The callers of `wait`. Each tier has a queue of its own, because a denial under one says nothing about another. */
 export class Waiters {
@@ -16,8 +14,8 @@ export class Waiters {
   readonly #backlog: Backlog;
   readonly #makeCheck: MakeCheck;
 
-  constructor(transport: Transport, backlog: Backlog, budget: PollBudget, makeCheck: MakeCheck) {
-    this.#queues = new WaitQueues(() => new WaitQueue(transport, budget));
+  constructor(parts: QueueParts, backlog: Backlog, makeCheck: MakeCheck) {
+    this.#queues = new WaitQueues(() => new WaitQueue(parts));
     this.#backlog = backlog;
     this.#makeCheck = makeCheck;
   }
@@ -59,12 +57,12 @@ export class Waiters {
   async #check(queue: WaitQueue, head: Waiter, limit: Required<Limit>): Promise<Result | undefined> {
     if (queue.mustProbe) {
       // Unlike PEEK, a check of cost 0 needs no other permission than the wait itself.
-      const probe = await queue.sendAsHead(head, { call: this.#makeCheck([{ ...limit, cost: 0 }], true), parse: parseCheck });
-      if (!probe) return undefined;
+      const probe = await queue.sendAsHead(head, { call: this.#makeCheck([{ ...limit, cost: 0 }], true), limit, parse: parseCheck });
+      if (queue.mustProbe) return probe; // still no decision, but perhaps a known block
     }
     const call = this.#makeTimedCheck(limit, head);
     const cancel = (outcome: Result | Error) => cancelCheck(this.#backlog, call, [limit], outcome);
-    return queue.sendAsHead(head, { call, parse: parseCheck, cancel });
+    return queue.sendAsHead(head, { call, limit, parse: parseCheck, cancel });
   }
 
   #makeTimedCheck(limit: Required<Limit>, { deadline }: Waiter): Call {

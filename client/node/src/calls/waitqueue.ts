@@ -2,8 +2,9 @@ import { clock, type Timer } from "../clock.js";
 import type { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
 import { Denied, StintError, Unavailable } from "../errors.js";
-import { isOutcomeUnknown, isUndecided, type Result } from "../result.js";
+import { isOutcomeUnknown, isUndecided, type Limit, type Result } from "../result.js";
 import { abortable, MAX_TIMER_MS } from "../timers.js";
+import type { BlockCache } from "./blocks.js";
 import type { PollBudget } from "./polling.js";
 
 /** How often a deadline is looked at while a command is outstanding. */
@@ -14,6 +15,13 @@ const DEADLINE_POLL_MS = 50;
  */
 const MIN_POLL_INTERVAL_MS = 60;
 const MAX_POLL_INTERVAL_MS = 100;
+
+/** What all queues of a limiter share. */
+export interface QueueParts {
+  transport: Transport;
+  budget: PollBudget;
+  blocks: BlockCache;
+}
 
 export interface Waiter {
   deadline: number;
@@ -29,6 +37,7 @@ export interface Waiter {
 /** A command of the head of a queue. */
 export interface HeadCommand {
   call: Call;
+  limit: Required<Limit>;
   parse: (reply: unknown) => Result;
   /** Cancels any charges of a check whose request does not run. A command that charges nothing has none. */
   cancel?: (outcome: Result | Error) => void;
@@ -51,6 +60,7 @@ export class WaitQueue {
 
   readonly #transport: Transport;
   readonly #budget: PollBudget;
+  readonly #blocks: BlockCache;
   /** In order of arrival. */
   readonly #waiters = new Set<Waiter>();
   /** The head's outstanding command. */
@@ -60,9 +70,10 @@ export class WaitQueue {
   /** Ends the head's sleep. */
   #wake?: () => void;
 
-  constructor(transport: Transport, budget: PollBudget) {
+  constructor({ transport, budget, blocks }: QueueParts) {
     this.#transport = transport;
     this.#budget = budget;
+    this.#blocks = blocks;
   }
 
   get head(): Waiter | undefined {
@@ -160,28 +171,21 @@ export class WaitQueue {
   }
 
   /** Sends the head's command. Returns undefined after an outage that the head waits through. */
-  async sendAsHead(head: Waiter, { call, parse, cancel }: HeadCommand): Promise<Result | undefined> {
+  async sendAsHead(head: Waiter, command: HeadCommand): Promise<Result | undefined> {
+    const { call, parse, cancel } = command;
     call.hasTimeout = head.deadline < Infinity;
     if (head.waits) call.minRetryDelayMs = () => this.claimIntervalMs();
     const sent = this.#transport.send(call);
     let runs = false;
     try {
-      const result = parse(await this.#awaitReply(head, call, sent));
-      if (head.waits && isUndecided(result)) {
-        const error = new Unavailable(`stint is unavailable: the server could not decide, and replied with the failure mode ${result.reason}`);
-        this.#recordOutage(error, cancel !== undefined && (call.uncertain || isOutcomeUnknown(result)));
-        return undefined;
-      }
-      this.outage = undefined;
-      this.mustProbe = false;
-      runs = result.allowed;
+      const outcome = await this.#awaitReply(head, call, sent).then(parse, (error: unknown) => {
+        if (error instanceof Unavailable && !head.signal?.aborted) return error;
+        throw error;
+      });
+      const result = this.#applyOutcome(head, command, outcome);
+      runs = result?.allowed ?? false;
       if (runs && cancel) this.#budget.release(this);
       return result;
-    } catch (error) {
-      if (head.signal?.aborted) throw head.signal.reason;
-      if (!head.waits || !(error instanceof Unavailable)) throw error;
-      this.#recordOutage(error, cancel !== undefined && call.uncertain);
-      return undefined;
     } finally {
       call.expires = 0; // a waiter that has left must not be charged when the outage ends
       // An attempt in flight may still be allowed, so cancel it when its reply arrives.
@@ -213,11 +217,22 @@ export class WaitQueue {
     }
   }
 
-  #recordOutage(error: Unavailable, leavesCancellation: boolean): void {
-    this.outage = error;
-    this.mustProbe ||= leavesCancellation;
-    // Count the interval from now, because the commands of all queues can time out together.
-    this.#lastPoll = { at: clock.readMonotonic(), jitter: Math.random() };
+  #applyOutcome(head: Waiter, { call, limit, cancel }: HeadCommand, outcome: Result | Unavailable): Result | undefined {
+    const failed = outcome instanceof Error;
+    const isOutage = failed || isUndecided(outcome);
+    const leavesCancellation = cancel !== undefined && (call.uncertain || (!failed && isOutcomeUnknown(outcome)));
+    this.mustProbe = isOutage && (this.mustProbe || leavesCancellation);
+    const knownDenial = this.#blocks.review([limit], outcome);
+    if (isOutage && head.waits && !knownDenial) {
+      this.outage = failed ? outcome : new Unavailable(`stint is unavailable: the server could not decide, and replied with the failure mode ${outcome.reason}`);
+      // Count the interval from now, because the commands of all queues can time out together.
+      this.#lastPoll = { at: clock.readMonotonic(), jitter: Math.random() };
+      return undefined;
+    }
+    this.outage = undefined;
+    if (knownDenial) return knownDenial;
+    if (failed) throw outcome;
+    return outcome;
   }
 
   #nextPollAt(): number {

@@ -63,6 +63,8 @@ export class Transport {
   hasBackgroundWaiters = false;
   /** Called when the last foreground call has ended. */
   onIdle?: () => void;
+  /** Called for each connection after the first. */
+  onReconnect?: () => void;
 
   readonly #nodes: Node[];
   readonly #timeoutMs: number;
@@ -70,11 +72,12 @@ export class Transport {
   readonly #hasTimeout: boolean;
   readonly #maxSilenceMs: number;
   readonly #tickMs: number;
-  readonly #log: Log;
+  readonly #log?: Log;
 
   readonly #links = new Set<Link>();
   #active?: Link;
   #nextNode = 0;
+  #hasConnected = false;
 
   readonly #queue = new CallQueue();
   readonly #load: LoadControl;
@@ -99,7 +102,7 @@ export class Transport {
   readonly #shardOutages: ShardOutages;
   #closing?: (() => void)[];
 
-  constructor(endpoints: Endpoint[], givenTimeoutMs: number | undefined, log: Log) {
+  constructor(endpoints: Endpoint[], givenTimeoutMs: number | undefined, log?: Log) {
     const timeoutMs = givenTimeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#hasTimeout = givenTimeoutMs !== undefined;
     this.#nodes = endpoints.map((endpoint) => ({ endpoint, backoffUntil: 0, localReleases: [] }));
@@ -428,6 +431,8 @@ export class Transport {
     else if (old) old.state = "retired";
     this.#sendLocalReleases();
     this.#flush();
+    if (this.#hasConnected) this.onReconnect?.();
+    this.#hasConnected = true;
   }
 
   /** Closes a link without recording a failure of its node. */
@@ -460,7 +465,7 @@ export class Transport {
     node.error = this.#outage = error;
     node.backoffUntil = this.#now + this.#backoffMs(this.#stalledMs);
     // Log the error, because no call reports it while another node works.
-    if (error instanceof AuthError && this.#nodes.length > 1) this.#log.error("node", `a node cannot be used: ${error.message}`);
+    if (error instanceof AuthError && this.#nodes.length > 1) this.#log?.error("node", `a node cannot be used: ${error.message}`);
   }
 
   #backoffMs(outageMs: number): number {

@@ -1,9 +1,8 @@
 import type { Backlog } from "../calls/backlog.js";
 import { cancelCheck } from "../calls/cancel.js";
-import type { PollBudget } from "../calls/polling.js";
 import { SlotQueue } from "../calls/slots.js";
 import { Streaks } from "../calls/streaks.js";
-import { type Waiter, WaitQueues } from "../calls/waitqueue.js";
+import { type QueueParts, type Waiter, WaitQueues } from "../calls/waitqueue.js";
 import { clock } from "../clock.js";
 import type { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
@@ -36,9 +35,9 @@ export class SlotWaiters {
   readonly #transport: Transport;
   readonly #backlog: Backlog;
 
-  constructor(transport: Transport, backlog: Backlog, budget: PollBudget) {
-    this.#queues = new WaitQueues(() => new SlotQueue(transport, budget));
-    this.#transport = transport;
+  constructor(parts: QueueParts, backlog: Backlog) {
+    this.#queues = new WaitQueues(() => new SlotQueue(parts));
+    this.#transport = parts.transport;
     this.#backlog = backlog;
   }
 
@@ -76,7 +75,7 @@ export class SlotWaiters {
   /** Peeks, and reports whether to send a check. */
   async #peek(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<boolean> {
     const parse = (reply: unknown) => parsePeek(request.limit.policy, reply);
-    const peek = await queue.sendAsHead(head, { call: request.makePeek(), parse });
+    const peek = await queue.sendAsHead(head, { call: request.makePeek(), limit: request.limit, parse });
     const paused = clock.readMonotonic() < this.#streaks.pausedUntil(queueName(request)); // by a release just before the peek
     if (!peek || paused || queue.confirmDenial(peek)) return false;
     if (peek.allowed) queue.recordFreeSlot();
@@ -95,7 +94,7 @@ export class SlotWaiters {
       tracked.recordResult(outcome); // unlike cancelCheck, `end` also releases a lease of the failure mode `local`
       void tracked.end();
     };
-    const result = await queue.sendAsHead(head, { call, parse: parseCheck, cancel });
+    const result = await queue.sendAsHead(head, { call, limit: request.limit, parse: parseCheck, cancel });
     if (!result) return undefined;
     if (!call.ended) call.markUncertain(); // the deadline has chosen a failure mode's reply, but a retry may still get a lease
     if (result.allowed) tracked.recordResult(result);

@@ -1,6 +1,8 @@
 import type { Backlog } from "../calls/backlog.js";
+import type { BlockCache } from "../calls/blocks.js";
 import { cancelCheck, mayBeCharged } from "../calls/cancel.js";
-import type { MakeCheck, PolicyCache } from "../calls/policies.js";
+import type { ModeLearner } from "../calls/learner.js";
+import { type MakeCheck, makeProbe, type PolicyCache } from "../calls/policies.js";
 import { Refunds } from "../calls/refunds.js";
 import { receiptLifetime, Settlement } from "../calls/settlement.js";
 import type { Call } from "../connection/call.js";
@@ -10,7 +12,7 @@ import { Overloaded, StintError, Unavailable, UnknownPolicy } from "../errors.js
 import type { Limiter } from "../limiter.js";
 import { stripTier } from "../names.js";
 import { isLocalLease, TrackedCheck } from "../reservations/reservation.js";
-import { type Limits, parseCheck, type Result } from "../result.js";
+import { isFailureModeReason, type Limits, parseCheck, type Result } from "../result.js";
 import { Warnings } from "./warnings.js";
 
 export interface AdmitOptions {
@@ -18,6 +20,8 @@ export interface AdmitOptions {
   address?: string;
   /** By default, the policies' failure modes decide. */
   fail?: "open" | "closed";
+  /** An earlier check of these limits got UnknownPolicy, but no probe has confirmed that. */
+  isRecheck?: boolean;
 }
 
 export interface Admission {
@@ -26,6 +30,8 @@ export interface Admission {
   passes?: boolean;
   /** Releases any leases that the request holds, and returns the errors. */
   release?: () => Promise<Error[]>;
+  /** The policies that the server does not know. `outcome` is then that of the other limits. */
+  unknown?: { policies: ReadonlySet<string>; error: UnknownPolicy };
 }
 
 const admitters = new WeakMap<Limiter, Admitter>();
@@ -41,15 +47,19 @@ export function admitterFor(limiter: Limiter): Admitter {
 export class Admitter {
   readonly warnings = new Warnings();
   readonly refunds: Refunds;
+  readonly learner: ModeLearner;
   readonly #policies: PolicyCache;
+  readonly #blocks: BlockCache;
   readonly #transport: Transport;
   readonly #backlog: Backlog;
   readonly #makeCheck: MakeCheck;
 
   constructor(limiter: Limiter) {
-    const { policies, transport, backlog, makeCheck } = limiter.parts;
+    const { policies, learner, blocks, transport, backlog, makeCheck } = limiter.parts;
     this.refunds = new Refunds(backlog);
+    this.learner = learner;
     this.#policies = policies;
+    this.#blocks = blocks;
     this.#transport = transport;
     this.#backlog = backlog;
     this.#makeCheck = makeCheck;
@@ -68,9 +78,12 @@ export class Admitter {
       throw error;
     }
     call.hasTimeout = true;
-    const { address, fail } = options;
-    if (address !== undefined && limits.some(({ key }) => key !== address)) call.args.push("UNLESSBLOCKED", address);
-    if (fail === undefined) call.args.push("WITH", "MODES");
+    const address = findBlockable(limits, options);
+    if (address !== undefined) call.args.push("UNLESSBLOCKED", address);
+    if (options.fail === undefined) {
+      call.args.push("WITH", "MODES");
+      for (const { policy } of limits) this.#policies.watched.add(policy);
+    }
     let reply: unknown;
     try {
       reply = await this.#transport.send(call);
@@ -80,9 +93,11 @@ export class Admitter {
     }
     const result = parseCheck(reply);
     this.#policies.learnFromReply(limits, result, reply);
-    if (!result.allowed) {
+    const knownDenial = this.#blocks.review(limits, result, address);
+    if (knownDenial || !result.allowed) {
       cancelCheck(this.#backlog, call, limits, result);
-      return { outcome: result };
+      if (address !== undefined) await this.#attributeBlocks(limits, result, address);
+      return { outcome: knownDenial ?? result };
     }
     const mayHoldLease = result.limits.some((row) => row.lease || isLocalLease(row) || (row.lease === null && call.uncertain));
     if (call.id === undefined || !mayHoldLease) return { outcome: result };
@@ -90,6 +105,50 @@ export class Admitter {
     tracked.recordResult(result, true);
     const release = async () => [...(await tracked.end()), ...(tracked.signal.aborted ? [tracked.signal.reason as Error] : [])];
     return { outcome: result, release };
+  }
+
+  /**
+   * Finds out whether each new block is on the key or on the address, because CHECK gives both the same reason. In an outage, the
+   * caller could otherwise escape by changing the other, or lock out any key from a blocked address.
+   */
+  async #attributeBlocks(limits: Limits, result: Result, address: string): Promise<void> {
+    const positions = this.#blocks.findUnexplained(limits, result, address);
+    if (positions.length === 0) return;
+    const keysAlone = positions.map((i) => ({ ...limits[i]!, cost: 0 }));
+    const probe = await this.#sendProbe(() => this.#makeCheck(keysAlone, true)).then(parseCheck, () => undefined);
+    keysAlone.forEach(({ policy, key }, i) => {
+      const row = result.limits[positions[i]!]!;
+      const reason = probe?.limits[i]!.reason;
+      if (reason === undefined || isFailureModeReason(reason)) return this.#blocks.recordBlock(policy, { key, address }, row);
+      if (reason === "blocked") return this.#blocks.recordBlock(policy, { key }, row);
+      this.#blocks.forgetBlock(policy, key);
+      this.#blocks.recordBlock(policy, { address }, row);
+    });
+  }
+
+  /** Enforces the other limits of a request, so that one misspelled policy does not lift them all. */
+  async #admitKnownLimits(limits: Limits, error: UnknownPolicy, options: AdmitOptions): Promise<Admission> {
+    const policies = new Set<string>();
+    const probe = async (policy: string) => {
+      const reply = await this.#sendProbe(() => makeProbe(this.#makeCheck, policy)).catch((failure: unknown) => failure);
+      if (reply instanceof UnknownPolicy) policies.add(policy);
+    };
+    await Promise.all([...new Set(limits.map(({ policy }) => policy))].map(probe));
+    // The policy was created just now, or the probes have failed. Passing would lift the limits that do exist.
+    if (policies.size === 0) return options.isRecheck ? { outcome: error } : this.admit(limits, { ...options, isRecheck: true });
+    const known = limits.filter(({ policy }) => !policies.has(policy));
+    const passes = this.#failsOpen(error, limits.filter(({ policy }) => policies.has(policy)), options);
+    if (!passes || known.length === 0) return { outcome: error, passes };
+    const admission = await this.admit(known, options);
+    for (const policy of admission.unknown?.policies ?? []) policies.add(policy);
+    return { ...admission, unknown: { policies, error } };
+  }
+
+  /** Sends a check of cost 0 that a request waits for. Rejects if the limiter is closed. */
+  async #sendProbe(makeCall: () => Call): Promise<unknown> {
+    const call = makeCall();
+    call.hasTimeout = true;
+    return this.#transport.send(call);
   }
 
   /** Reports whether a request is allowed despite `error`. Bad input or a wrong password must never disable the limit. */
@@ -101,17 +160,19 @@ export class Admitter {
 
   async #admitAfterError(call: Call, limits: Limits, error: StintError, options: AdmitOptions): Promise<Admission> {
     const { id } = call;
-    const passes = this.#failsOpen(error, limits, options);
-    if (id === undefined) {
-      const policy = stripTier(findReply(error)?.policy ?? "");
-      if (!limits.some((limit) => stripTier(limit.policy) === policy)) return { outcome: error, passes };
-      this.#policies.markLeasePolicy(policy);
+    const leasePolicy = id === undefined ? findReply(error)?.policy : undefined;
+    if (leasePolicy !== undefined && limits.some(({ policy }) => stripTier(policy) === stripTier(leasePolicy))) {
+      this.#policies.markLeasePolicy(leasePolicy);
       return this.admit(limits, options);
     }
+    const knownDenial = this.#blocks.review(limits, error, findBlockable(limits, options));
+    const hasOtherLimits = error instanceof UnknownPolicy && limits.length > 1;
+    const passes = !knownDenial && !hasOtherLimits && this.#failsOpen(error, limits, options);
     if (!passes) {
       cancelCheck(this.#backlog, call, limits, error);
-      return { outcome: error };
+      return hasOtherLimits ? this.#admitKnownLimits(limits, error, options) : { outcome: knownDenial ?? error };
     }
+    if (id === undefined) return { outcome: error, passes };
     const leases = limits.filter(({ policy }) => this.#policies.mayBeLeasePolicy(policy));
     if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error, passes };
     const release = () => {
@@ -124,4 +185,9 @@ export class Admitter {
     };
     return { outcome: error, passes, release };
   }
+}
+
+/** Returns the address for UNLESSBLOCKED, unless it is the key of every limit. */
+function findBlockable(limits: Limits, { address }: AdmitOptions): string | undefined {
+  return limits.some(({ key }) => key !== address) ? address : undefined;
 }

@@ -5,7 +5,7 @@ import type { IncomingHttpHeaders } from "node:http";
 import { MAX_KEY } from "../errors.js";
 import { counterName } from "../names.js";
 import { makeWeakField } from "../weakfield.js";
-import { addressKey, isNetwork, parseAddress } from "./address.js";
+import { addressKey, isNetwork, parseAddress } from "../address.js";
 
 /** A request of Node, Express or Fastify. */
 export interface HasHeaders {

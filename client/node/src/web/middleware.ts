@@ -4,7 +4,7 @@ import { Log } from "../log.js";
 import { stripTier } from "../names.js";
 import type { Limit, Limits, Result } from "../result.js";
 import { MAX_TIMER_MS, sleep } from "../timers.js";
-import { keyForParsedAddress, isNetwork, parseAddress } from "./address.js";
+import { keyForParsedAddress, isNetwork, parseAddress } from "../address.js";
 import { type Admission, type Admitter, admitterFor } from "./admission.js";
 import { isHeaderAddress, shortenKey } from "./keys.js";
 import { findLatestLayer, type HeaderItem, recordLayer, subtractCharges } from "./layers.js";
@@ -37,7 +37,8 @@ export type MiddlewareOptions<Request> = {
   skip?: FromRequest<Request, boolean>;
   /**
    * Whether requests pass or get 503 while stint is unavailable or does not know the policy. By default they get 503 if
-   * one of their policies was last seen with the failure mode `closed` or `local`, or if stint is overloaded.
+   * one of their policies was last seen with the failure mode `closed` or `local`, or if stint is overloaded. Either way, known
+   * blocks and bans hold, and an unknown policy does not lift the request's other limits.
    */
   fail?: "open" | "closed";
   /**
@@ -130,6 +131,7 @@ export class MiddlewareLayer<Request extends object> {
       checkType("key", limit.key, "function", "undefined");
       checkType("cost", limit.cost, "number", "function", "undefined");
     }
+    if (options.fail === undefined) this.#admitter.learner.start(this.#limits.flatMap(({ policy }) => (typeof policy === "string" ? policy : [])));
   }
 
   /** Decides a request and waits out its delay. It rejects only with an exception of the application's functions. */
@@ -143,8 +145,9 @@ export class MiddlewareLayer<Request extends object> {
     return this.#applyAdmission(exchange, await this.#checkLimits(exchange));
   }
 
-  #applyAdmission(exchange: Exchange<Request>, { outcome, passes, release, outdated }: Checked): Verdict | Promise<Verdict> {
+  #applyAdmission(exchange: Exchange<Request>, { outcome, passes, release, unknown, outdated }: Checked): Verdict | Promise<Verdict> {
     const { request, incoming, response } = exchange;
+    if (unknown) this.#reportError(unknown.error, request, "requests are checked only against their other limits");
     if (!outcome) return PASS;
     if (outcome instanceof StintError) {
       this.#reportError(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
@@ -202,26 +205,27 @@ export class MiddlewareLayer<Request extends object> {
 
     const earlier = findLatestLayer(exchange);
     const rest = earlier && subtractCharges(earlier, this.#admitter, limits);
-    const endCheck = earlier || this.#options.refund ? this.#joinRefundPlan(exchange, limits, rest?.due ?? limits) : undefined;
+    const endCheck = earlier || this.#options.refund ? this.#joinRefundPlan(exchange, limits) : undefined;
     if (rest?.due.length === 0) {
-      endCheck?.([]);
+      endCheck?.({ due: [], rows: [] });
       return {};
     }
-    const admission = await this.#admitter.admit(rest?.due ?? limits, { address, fail: this.#options.fail });
+    const due = rest?.due ?? limits;
+    const admission = await this.#admitter.admit(due, { address, fail: this.#options.fail });
     const { outcome } = admission;
     const isAllowed = !(outcome instanceof StintError) && outcome.allowed;
-    if (isAllowed) recordLayer(exchange, this.#admitter, rest?.totals ?? limits, outcome.headers);
-    endCheck?.(isAllowed ? outcome.limits : undefined);
+    if (isAllowed) recordLayer(exchange, this.#admitter, dropUnknown(rest?.totals ?? limits, admission), outcome.headers);
+    endCheck?.(isAllowed ? { due: dropUnknown(due, admission), rows: outcome.limits } : undefined);
     return rest ? { ...admission, outdated: rest.outdated } : admission;
   }
 
   /** Returns undefined if neither this layer nor an earlier one has the option `refund`. */
-  #joinRefundPlan(exchange: Exchange<Request>, limits: Limits, due: Limits): EndCheck | undefined {
+  #joinRefundPlan(exchange: Exchange<Request>, limits: Limits): EndCheck | undefined {
     const { refund } = this.#options;
     const plan = findRefundPlan(exchange, this.#admitter) ?? (refund && new RefundPlan(exchange, this.#admitter));
     if (!plan) return undefined;
     const rule = refund && ((status: number) => this.#callRefund(refund, status));
-    return plan.beginCheck({ limits, due, rule });
+    return plan.beginCheck({ limits, rule });
   }
 
   /** Calls the application's function. The response is under way, so an exception can only be logged. */
@@ -248,6 +252,10 @@ export class MiddlewareLayer<Request extends object> {
       this.#log.error("onError", `onError has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
     });
   }
+}
+
+function dropUnknown(limits: Limits, { unknown }: Admission): Limits {
+  return unknown ? limits.filter(({ policy }) => !unknown.policies.has(policy)) : limits;
 }
 
 /** Returns a key that the server accepts, or "" for none. */

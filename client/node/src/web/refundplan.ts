@@ -17,13 +17,18 @@ type RefundRule = (status: number) => Promise<boolean>;
 export interface LayerCheck {
   /** The layer's limits at their full costs. */
   limits: Limits;
-  /** The limits that the layer sends, at the costs that earlier layers have not charged. */
-  due: Limits;
   rule: RefundRule | undefined;
 }
 
-/** Gets the decisions of the limits that were due, or undefined if the layer has denied the request or has got an error. */
-export type EndCheck = (rows: readonly LimitResult[] | undefined) => void;
+/** A layer's check that was allowed. */
+interface AllowedCheck {
+  /** The limits that were sent, at the costs that earlier layers have not charged. */
+  due: Limits;
+  rows: readonly LimitResult[];
+}
+
+/** Gets undefined if the layer has denied the request or has got an error. */
+export type EndCheck = (allowed: AllowedCheck | undefined) => void;
 
 /** A charge whose layer has asked for a refund. */
 interface WithdrawnCharge extends Charge {
@@ -65,15 +70,15 @@ export class RefundPlan {
   beginCheck(check: LayerCheck): EndCheck {
     const startedAt = clock.readMonotonic();
     this.#undecided++;
-    return (rows) => {
-      if (!rows) return this.#endLayer();
+    return (allowed) => {
+      if (!allowed) return this.#endLayer();
       this.#latest = findOwnLayer(this.#target, this.#owner)!;
       plans.set(this.#latest, this);
-      this.#chooseByStatus(check, rows, startedAt);
+      this.#chooseByStatus(check, allowed, startedAt);
     };
   }
 
-  #chooseByStatus({ limits, due, rule }: LayerCheck, rows: readonly LimitResult[], startedAt: number): void {
+  #chooseByStatus({ limits, rule }: LayerCheck, { due, rows }: AllowedCheck, startedAt: number): void {
     if (!rule) {
       this.#keepCosts(limits);
       return this.#endLayer();

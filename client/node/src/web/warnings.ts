@@ -1,6 +1,6 @@
 import type { IncomingMessage } from "node:http";
 import { Log } from "../log.js";
-import { isInternal, parseAddress } from "./address.js";
+import { isInternal, parseAddress } from "../address.js";
 
 /** Framework-specific advice for the setup warnings. The texts have no final period. */
 export interface SetupHints {
