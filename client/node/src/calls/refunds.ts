@@ -60,7 +60,7 @@ class Refund extends Settlement {
     this.#mayBeApplied ||= call.uncertain;
     // A server of 0.9 does not know the option ID, and a full one cannot store the ID.
     const kind = errorKind(reply);
-    const mayRejectId = kind === "invalid" || kind === "out_of_memory";
+    const mayRejectId = kind === "invalid" || kind === "too_old" || kind === "out_of_memory";
     if (mayRejectId && this.#sendsId && !this.#mayBeApplied) {
       this.#sendsId = false;
       return "next";
