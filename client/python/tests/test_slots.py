@@ -72,6 +72,8 @@ async def job(limiter: stint.AsyncLimiter, timeout: float = 60, seconds: float =
     except stint.Denied as denied:
         assert (denied.result.headers["retry-after"], denied.result.body) == ("600", "{}")  # a peek has neither
         return denied.result.reason, now()
+    except stint.Unavailable:
+        return "unavailable", now()
 
 
 async def finish(*limiters: Scripted) -> None:
@@ -149,11 +151,12 @@ async def test_an_invalid_timeout_is_rejected(timeout: float) -> None:
         ((0, -1, b"blocked"), [("blocked", 1), ("blocked", 1), ("blocked", 1)]),
         ((0, -1, b"quota"), [("quota", 1), ("quota", 1), ("quota", 1)]),
         ((0, 10_000, b"banned"), [("banned", 1), ("ok", 5), ("banned", 1)]),
-        ((0, 1000, b"closed"), [("closed", 3), ("ok", 5), ("closed", 4)]),
+        ((0, 1000, b"closed"), [("unavailable", 3), ("ok", 5), ("unavailable", 4)]),
         ((0, TTL_MS, b"local"), [("local", 3), ("ok", 5), ("local", 4)]),
-        ((1, 0, b"open"), [("open", 1), ("open", 1), ("open", 1)]),
+        ((1, 0, b"open"), [("unavailable", 3), ("ok", 5), ("unavailable", 4)]),
+        ((1, 0, b"exempt"), [("exempt", 1), ("exempt", 1), ("exempt", 1)]),
     ],
-    ids=["standing block", "never", "ban", "closed", "local", "open"],
+    ids=["standing block", "never", "ban", "closed", "local", "open", "exempt"],
 )
 async def test_waiters_follow_a_new_reason(forced: tuple[int, int, bytes], want: list[tuple[str, int]]) -> None:
     key = Key()
@@ -190,16 +193,11 @@ async def test_an_outage_ends_each_waiter_at_its_own_timeout() -> None:
     limiter = Key().connect()
     driver: Any = limiter.driver
 
-    async def leaves(timeout: float) -> float:
-        with pytest.raises(stint.Unavailable):
-            await job(limiter, timeout)
-        return now()
-
-    waiters = asyncio.gather(leaves(3), leaves(1), leaves(3), leaves(60))
+    waiters = asyncio.gather(*(job(limiter, timeout) for timeout in (3, 1, 3, 60)))
     await asyncio.sleep(0.5)
     driver.send = lambda call: LoopDriver.send(driver, call)
     driver.dial = lambda link: None  # no node ever accepts
-    assert list(await waiters) == pytest.approx([3, 1, 3, 5.6], abs=0.15)
+    assert await waiters == [("unavailable", pytest.approx(at, abs=0.15)) for at in (3, 1, 3, 60)]
     await finish(limiter)
 
 

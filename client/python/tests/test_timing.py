@@ -57,7 +57,8 @@ class Scripted(stint.AsyncLimiter):
         super().__init__("unused", on_unsettled=self.unsettled.append, **options or {})
         self.sent: list[tuple[Any, ...]] = []
         self.batches: list[int] = []  # the sizes of the backlog's
-        loop = asyncio.get_running_loop()
+        self.latency = 0.01
+        limiter, loop = self, asyncio.get_running_loop()
 
         def answer(call: Call) -> Any:
             self.sent.append(call.command)
@@ -74,7 +75,7 @@ class Scripted(stint.AsyncLimiter):
             def send(self, call: Call) -> None:
                 reply = answer(call)
                 waiter = call.waiter = loop.create_future()
-                loop.call_later(0.01, lambda: None if waiter.done() else waiter.set_result(reply))
+                loop.call_later(limiter.latency, lambda: None if waiter.done() else waiter.set_result(reply))
 
         backlog: Any = Backlog(self._settings, self._get_scheduler())
         self._backlogs[os.getpid()] = backlog

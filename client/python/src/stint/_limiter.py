@@ -14,6 +14,7 @@ from ._calls.driver import LoopDriver, ThreadDriver
 from ._calls.exit import register_backlog
 from ._calls.modes import mode_cache_for
 from ._calls.require import require_policies
+from ._calls.wait import wait_for_turn
 from ._clock import clock
 from ._connection.runtime import run_sync
 from ._connection.settings import DEFAULT_TIMEOUT, Settings
@@ -121,8 +122,12 @@ class Limiter(_LimiterBase):
         return run_sync(checks.usage(self._driver(), policy, key))
 
     def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
-        """Waits until the request is allowed, in order of arrival. Raises Denied if that would exceed `timeout`."""
-        return run_sync(checks.wait(self._driver(), parse_limits(policy, key, cost)[0], timeout))
+        """Waits until the request is allowed, in order of arrival. Raises Denied if that would exceed `timeout`.
+
+        It waits through an outage, whatever the failure modes `open` and `closed` reply, and raises Unavailable if the
+        outage outlasts `timeout`. A timeout of 0 checks once, and follows the failure mode.
+        """
+        return run_sync(wait_for_turn(self._driver(), parse_limits(policy, key, cost)[0], timeout))
 
     @contextmanager
     def reserve(
@@ -174,6 +179,7 @@ class Limiter(_LimiterBase):
         """Holds a slot of a concurrency policy during the `with` block, or raises Denied.
 
         With a `timeout`, waits up to that many seconds for a slot, in order of arrival. math.inf waits without a limit.
+        An outage is waited through as in `wait`.
         """
         driver, entries = self._driver(), parse_limits(policy, key, 1)
         lease = run_sync(take_lease(driver, entries) if timeout is None else wait_for_lease(driver, entries, timeout))
@@ -291,8 +297,12 @@ class AsyncLimiter(_LimiterBase):
         return await checks.usage(self._driver(), policy, key)
 
     async def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
-        """Waits until the request is allowed, in order of arrival. Raises Denied if that would exceed `timeout`."""
-        return await checks.wait(self._driver(), parse_limits(policy, key, cost)[0], timeout)
+        """Waits until the request is allowed, in order of arrival. Raises Denied if that would exceed `timeout`.
+
+        It waits through an outage, whatever the failure modes `open` and `closed` reply, and raises Unavailable if the
+        outage outlasts `timeout`. A timeout of 0 checks once, and follows the failure mode.
+        """
+        return await wait_for_turn(self._driver(), parse_limits(policy, key, cost)[0], timeout)
 
     @asynccontextmanager
     async def reserve(
@@ -342,6 +352,7 @@ class AsyncLimiter(_LimiterBase):
         """Holds a slot of a concurrency policy during the `with` block, or raises Denied.
 
         With a `timeout`, waits up to that many seconds for a slot, in order of arrival. math.inf waits without a limit.
+        An outage is waited through as in `wait`.
         """
         driver, entries = self._driver(), parse_limits(policy, key, 1)
         lease = await (take_lease(driver, entries) if timeout is None else wait_for_lease(driver, entries, timeout))

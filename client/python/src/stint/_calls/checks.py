@@ -1,20 +1,16 @@
-"""The calls that leave no lease or reservation open: limit, peek, throttle, usage and wait."""
+"""The calls that leave no lease or reservation open: limit, peek, throttle and usage."""
 
 import math
-from functools import partial
 from typing import Any
 
-from .._clock import format_duration
 from .._connection.call import Call
 from .._connection.endpoint import Command
 from .._connection.runtime import Runtime
 from .._connection.settings import RECEIPT_MARGIN
-from .._errors import Denied
 from .._result import ALLOWED, REASON, WAIT_MS, Period, Result, decode_period
 from .arguments import Entry, Key, encode_text, validate_units
 from .cancel import cancel_check
 from .driver import Driver
-from .waiters import WaitQueue, parse_deadline, run_as_head, send_as_head
 
 
 def make_check_call(entries: list[Entry], options: Command, window: float, ttl: float, id: bytes | None) -> Call:
@@ -106,41 +102,3 @@ async def usage(driver: Driver, policy: str, key: Key) -> list[Period]:
     names = encode_text("policy", policy), encode_text("key", key)
     rows = await send_and_wait(driver, Call((b"USAGE", *names), sum(map(len, names)), math.inf))
     return [decode_period(row) for row in rows]
-
-
-async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
-    deadline = parse_deadline(driver, timeout)
-    check = partial(_check_until_allowed, driver, entry, deadline)
-    result = await run_as_head(driver, driver.wait_queues, entry[:2], WaitQueue, deadline, check)
-    if result.delay:  # the server has reserved this caller's slot, so the next waiter can go ahead during the delay
-        await driver.sleep(result.delay)
-    return result
-
-
-async def _check_until_allowed(driver: Driver, entry: Entry, deadline: float, queue: WaitQueue) -> Result:
-    while True:
-        left = max(deadline - driver.clock(), 0.0)
-        options, window, ttl, id = new_request_id_options(driver)
-        if left != math.inf:
-            options = (b"MAXWAIT", format_duration(left), *options)
-        call = make_check_call([entry], options, window, ttl, id)
-        send_as_head(driver, queue, call, deadline)
-        result = await await_decision(driver, call, [entry])
-        if result.allowed:
-            return result
-        # A denial despite remaining capacity is caused by MAXWAIT. A retry cannot help, because the bucket's delay and
-        # the remaining timeout shrink at the same rate.
-        too_long = left != math.inf and result.reason == "quota" and result.remaining >= max(entry[2], 1)
-        if result.retry_after is None or too_long:
-            raise Denied(result)
-        pause = max(result.retry_after, 0.001)
-        until = driver.clock() + pause
-        if until > deadline:
-            raise Denied(result)
-        with driver.lock:
-            queue.record_denial(result, until)
-        try:
-            await driver.sleep(pause)
-        finally:
-            with driver.lock:
-                queue.forget_denial()

@@ -2,6 +2,7 @@
 
 import itertools
 import secrets
+import sys
 
 from .._clock import clock
 from .._connection.asyncio import LoopRuntime
@@ -27,6 +28,8 @@ class Driver(Runtime):
         self.wait_queues: dict[QueueName, WaitQueue] = {}
         # Separate from `wait_queues`, whose heads sleep until a lease expires, and so would miss a release.
         self.slot_queues: dict[QueueName, SlotQueue] = {}
+        self.pollers: set[object] = set()  # the heads that poll, and so share the poll rate
+        self.closed = False
         self.streaks = Streaks()
         # Names, without tiers, of the concurrency policies that the middleware has seen.
         self.lease_policies: set[bytes] = set()
@@ -37,6 +40,15 @@ class Driver(Runtime):
 
     def new_id(self) -> bytes:
         return b"%s%x" % (self._prefix, next(self._counter))
+
+    def _end_waits(self) -> None:
+        """Makes all waiters raise. Each head wakes the next waiter as it leaves."""
+        self.closed = True
+        if sys.is_finalizing():  # the other threads have stopped, possibly while holding the lock
+            return
+        with self.lock:
+            for queue in (*self.wait_queues.values(), *self.slot_queues.values()):
+                queue.wake_head()
 
 
 class ThreadDriver(Driver, ThreadRuntime):
@@ -49,6 +61,7 @@ class ThreadDriver(Driver, ThreadRuntime):
         self.grants = ThreadRuntime(settings)
 
     def close(self) -> None:
+        self._end_waits()
         try:
             super().close()
         finally:
@@ -65,6 +78,7 @@ class LoopDriver(Driver, LoopRuntime):
         self.grants = LoopRuntime(settings)
 
     async def close(self) -> None:
+        self._end_waits()
         try:
             await super().close()
         finally:

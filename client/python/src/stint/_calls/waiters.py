@@ -1,6 +1,7 @@
 """The FIFO queue for callers of `wait`, and of `lease` with a timeout."""
 
 import math
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -18,7 +19,8 @@ QueueName = tuple[bytes, bytes]  # the policy with its tier, and the key
 class WaitQueue:
     """The callers that wait for one policy and key. Only the first, the head, sends commands.
 
-    Each tier has its own queue, because a denial under one tier says nothing about another.
+    Each tier has its own queue, because a denial under one tier says nothing about another. The denial, the
+    outage and the time of the next poll pass from head to head, so that arrivals and timeouts cause no commands.
     """
 
     def __init__(self) -> None:
@@ -28,6 +30,9 @@ class WaitQueue:
         self.call: Call | None = None  # the head's latest command
         self.denial: Result | None = None  # the latest denial
         self.until = -math.inf  # the earliest time at which the denial can end
+        self.outage: Unavailable | None = None  # set while the latest outcome is an outage
+        self.poll_at = -math.inf
+        self.wakeup: Event | None = None  # ends the head's sleep
 
     def first(self) -> Event:
         return next(iter(self.deadlines))
@@ -35,9 +40,13 @@ class WaitQueue:
     def denial_outlasts(self, deadline: float) -> bool:
         return deadline < self.until or self.until == math.inf
 
-    def denial_at_timeout(self) -> Result | None:
-        """Returns the denial for a waiter whose deadline has passed, or None if that waiter needs its own check."""
-        return None
+    def raise_if_outage(self) -> None:
+        if self.outage is not None:  # each waiter gets a copy, because raising an exception mutates it
+            raise type(self.outage)(*self.outage.args)
+
+    def wake_head(self) -> None:
+        if self.wakeup is not None:
+            self.wakeup.set()
 
     def record_denial(self, denial: Result, until: float) -> None:
         """Records a denial that lasts until `until`. Wakes and removes those behind the head that cannot wait."""
@@ -59,56 +68,66 @@ Q = TypeVar("Q", bound=WaitQueue)
 T = TypeVar("T")
 
 
-def parse_deadline(runtime: Runtime, timeout: float | None) -> float:
-    if timeout is not None and not timeout >= 0:
-        raise InvalidRequest(f"the timeout is {timeout!r}: want seconds, or None")
-    return math.inf if timeout is None or timeout > MAX_PERIOD else runtime.clock() + timeout
+class Waiter(ABC):
+    """One caller's place in a queue."""
 
+    def __init__(self, runtime: Runtime, name: QueueName, timeout: float | None) -> None:
+        if timeout is not None and not timeout >= 0:
+            raise InvalidRequest(f"the timeout is {timeout!r}: want seconds, or None")
+        self.name = name
+        self.deadline = math.inf if timeout is None or timeout > MAX_PERIOD else runtime.clock() + timeout
+        self.may_wait = timeout != 0  # if not, the caller accepts a failure mode's reply, as `limit` does
+        self._runtime = runtime
 
-async def run_as_head(
-    runtime: Runtime,
-    queues: dict[QueueName, Q],
-    name: QueueName,
-    queue_type: type[Q],
-    deadline: float,
-    work: Callable[[Q], Job[T]],
-) -> T:
-    """Joins a queue, and runs `work` once the earlier waiters have left."""
-    turn = runtime.new_event()
-    queue = queue_type()
-    try:
-        with runtime.lock:
-            queue = queues.setdefault(name, queue)
-            if queue.denial is not None and queue.denial_outlasts(deadline):
-                raise Denied(queue.denial)
-            queue.deadlines[turn], queue.earliest = deadline, min(queue.earliest, deadline)
-            first = queue.first() is turn
-        if not first:
-            await _await_turn(runtime, queue, turn, deadline)
-        return await work(queue)
-    finally:
-        with runtime.lock:
-            queue.removed.pop(turn, None)
-            if turn in queue.deadlines:
+    async def run_as_head(self, queues: dict[QueueName, Q], queue_type: type[Q], work: Callable[[Q], Job[T]]) -> T:
+        """Joins a queue, and runs `work` once the earlier waiters have left."""
+        runtime = self._runtime
+        turn = runtime.new_event()
+        queue = queue_type()
+        try:
+            with runtime.lock:
+                queue = queues.setdefault(self.name, queue)
+                if queue.denial is not None and queue.denial_outlasts(self.deadline):
+                    raise Denied(queue.denial)
+                queue.deadlines[turn] = self.deadline
+                queue.earliest = min(queue.earliest, self.deadline)
                 first = queue.first() is turn
-                del queue.deadlines[turn]
-                if not queue.deadlines:
-                    del queues[name]
-                elif first:
-                    queue.first().set()
+            is_head = first or await self._await_turn(queue, turn)
+            return await self._run_work(queue if is_head else queue_type(), work)
+        finally:
+            with runtime.lock:
+                queue.removed.pop(turn, None)
+                if turn in queue.deadlines:
+                    first = queue.first() is turn
+                    del queue.deadlines[turn]
+                    if not queue.deadlines:
+                        del queues[self.name]
+                    elif first:
+                        queue.first().set()
 
+    def _bypasses(self, queue: WaitQueue) -> bool:
+        """Whether the caller checks on its own, because the queue is waiting through an outage and it does not."""
+        return not self.may_wait and queue.outage is not None
 
-async def _await_turn(runtime: Runtime, queue: WaitQueue, turn: Event, deadline: float) -> None:
-    timeout = None if deadline == math.inf else max(deadline - runtime.clock(), 0.0)
-    while not await turn.wait(timeout):
-        with runtime.lock:
-            _raise_if_stalled(runtime, queue.call)
-            denial = queue.denial_at_timeout()
-        if denial is not None:
-            raise Denied(denial)
-        timeout = STALL_TIMEOUT
-    if turn in queue.removed:
-        raise Denied(queue.removed[turn])
+    async def _await_turn(self, queue: WaitQueue, turn: Event) -> bool:
+        """Returns True at the head of the queue, and False if the caller bypasses the queue."""
+        runtime = self._runtime
+        timeout = None if self.deadline == math.inf else max(self.deadline - runtime.clock(), 0.0)
+        while not await turn.wait(timeout):
+            with runtime.lock:
+                if self._bypasses(queue):
+                    return False
+                queue.raise_if_outage()
+                _raise_if_stalled(runtime, queue.call)
+                if queue.denial is not None:
+                    raise Denied(queue.denial)
+            timeout = STALL_TIMEOUT
+        if turn in queue.removed:
+            raise Denied(queue.removed[turn])
+        return not self._bypasses(queue)
+
+    @abstractmethod
+    async def _run_work(self, queue: Q, work: Callable[[Q], Job[T]]) -> T: ...
 
 
 def _raise_if_stalled(runtime: Runtime, call: Call | None) -> None:
@@ -119,11 +138,3 @@ def _raise_if_stalled(runtime: Runtime, call: Call | None) -> None:
         raise Unavailable(f"stint is unavailable: {call.failure_reason}")
     if runtime.session.is_past_timeout(call):
         raise Overloaded("stint is overloaded: calls arrive faster than they are decided")
-
-
-def send_as_head(runtime: Runtime, queue: WaitQueue, call: Call, deadline: float) -> None:
-    """Sends the head's command. If the command stalls, each waiter fails at its own deadline."""
-    call.deadline = deadline
-    call.has_timeout = deadline < math.inf
-    runtime.send(call)
-    queue.call = call

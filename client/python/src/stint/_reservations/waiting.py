@@ -4,10 +4,10 @@ import math
 import sys
 
 from .._calls.arguments import Entry
-from .._calls.checks import await_decision, decode_peek, make_peek_call
 from .._calls.driver import Driver
+from .._calls.head import MIN_WAIT, Head
 from .._calls.slots import SlotQueue
-from .._calls.waiters import MAX_PERIOD, QueueName, parse_deadline, run_as_head, send_as_head
+from .._calls.waiters import MAX_PERIOD, QueueName
 from .._clock import format_duration
 from .._connection.call import Call
 from .._connection.endpoint import Command
@@ -16,15 +16,13 @@ from .._names import counter_name
 from .._result import LEASE, REMAINING, Result
 from .reservation import Lease, TrackedCheck, has_other_algorithm, reject_policy
 
-MIN_WAIT = 0.001  # in seconds, for a sleep and for MAXWAIT
-
 
 async def wait_for_lease(driver: Driver, entries: list[Entry], timeout: float) -> Lease:
     if len(entries) > 1:
         raise InvalidRequest("a lease with a timeout takes one policy and key: use reserve for a list of limits")
     waiter = _SlotWaiter(driver, entries[0], timeout)
     try:
-        return await run_as_head(driver, driver.slot_queues, waiter.name, SlotQueue, waiter.deadline, waiter.take_slot)
+        return await waiter.run_as_head(driver.slot_queues, SlotQueue, waiter.take_slot)
     except (StintError, GeneratorExit):  # GeneratorExit means that the event loop is gone, so nothing can be sent
         raise
     except BaseException:
@@ -32,27 +30,20 @@ async def wait_for_lease(driver: Driver, entries: list[Entry], timeout: float) -
         raise
 
 
-class _SlotWaiter:
-    def __init__(self, driver: Driver, entry: Entry, timeout: float) -> None:
-        self.name = entry[:2]
-        self.deadline = parse_deadline(driver, timeout)
-        self._driver = driver
-        self._entry = entry
-        self._may_wait = timeout > 0
-        self._tracked: TrackedCheck | None = None  # the check that is outstanding or allowed
+class _SlotWaiter(Head):
+    _tracked: TrackedCheck | None = None  # the check that is outstanding or allowed
 
     async def take_slot(self, queue: SlotQueue) -> Lease:
         """Runs at the head of the queue."""
         while True:
             await self._sleep_until_due(queue)
-            try:
-                if queue.denial is not None and not await self._poll(queue):
+            saw_slot = False
+            if queue.needs_peek:
+                peek = await self._peek(queue)
+                if peek is None or not self._needs_check(queue, peek):
                     continue
-                lease = await self._check(queue)
-            except StintError:
-                with self._driver.lock:
-                    queue.forget_denial()  # so that the next waiter meets the error too, instead of timing out
-                raise
+                saw_slot = peek.allowed
+            lease = await self._check_slot(queue, saw_slot)
             if lease is not None:
                 return lease
 
@@ -70,38 +61,38 @@ class _SlotWaiter:
         driver.send_before_close(release)
 
     async def _sleep_until_due(self, queue: SlotQueue) -> None:
-        """Returns when the next command is due. Raises the queue's denial if the deadline comes first."""
+        """Returns when the next command is due. Raises the queue's outage or denial if the deadline comes first."""
         driver = self._driver
         while True:
             with driver.lock:
                 now = driver.clock()
+                self._raise_if_unavailable(queue, now)
+                if queue.denial is not None and (now >= self.deadline or queue.denial_outlasts(self.deadline)):
+                    raise Denied(queue.denial)
                 due = driver.streaks.paused_until(self.name)
-                if queue.denial is not None:
-                    if now >= self.deadline or queue.denial_outlasts(self.deadline):
-                        raise Denied(queue.denial)
+                if queue.denial is not None or queue.outage is not None:
                     due = max(due, queue.poll_at)
                 due = min(due, self.deadline)
                 if now >= due:
-                    queue.schedule_poll(now)  # before the command is sent, so that no release meanwhile is missed
+                    # Schedule the next poll before the command is sent, so that no release meanwhile is missed.
+                    queue.poll_at = now + self._draw_poll_interval()
                     return
                 wakeup = queue.wakeup = driver.new_event()
             await wakeup.wait(max(due - now, MIN_WAIT))
 
-    async def _poll(self, queue: SlotQueue) -> bool:
-        """Peeks, and returns whether to send a check."""
+    def _needs_check(self, queue: SlotQueue, peek: Result) -> bool:
         driver = self._driver
-        call = make_peek_call(self._entry)
-        send_as_head(driver, queue, call, self.deadline)
-        peek = decode_peek(self._entry, await driver.await_reply(call))
         with driver.lock:
             paused = driver.clock() < driver.streaks.paused_until(self.name)  # by a release just before the peek
             return not paused and not queue.confirm_denial(peek, driver.clock())
 
-    async def _check(self, queue: SlotQueue) -> Lease | None:
+    async def _check_slot(self, queue: SlotQueue, saw_slot: bool) -> Lease | None:
         driver = self._driver
         tracked = self._tracked = TrackedCheck.for_lease(driver, [self._entry], self._max_wait_option())
-        send_as_head(driver, queue, tracked.call, self.deadline)
-        result = await await_decision(driver, tracked.call, tracked.entries)
+        result = await self._check(queue, tracked.call)
+        if result is None:
+            self._tracked = None
+            return None
         if result.allowed:
             tracked.record_result(result)
         else:
@@ -110,6 +101,7 @@ class _SlotWaiter:
             await reject_policy(tracked, result)
         with driver.lock:
             if not result.allowed:
+                queue.polls_with_check |= saw_slot
                 queue.record_denied_check(result, driver.clock())
                 return None
             took_last_slot = _took_last_slot(result)
@@ -120,7 +112,7 @@ class _SlotWaiter:
 
     def _max_wait_option(self) -> Command:
         """MAXWAIT tells the server that the caller waits, so that a denial does not count towards a ban."""
-        if not self._may_wait:
+        if not self.may_wait:
             return ()
         left = self.deadline - self._driver.clock()
         return b"MAXWAIT", format_duration(min(max(left, MIN_WAIT), MAX_PERIOD))
