@@ -100,7 +100,7 @@ async def test_nothing_is_cancelled_without_an_id_or_a_second_limit(request_ids:
 async def test_wait_lease_and_throttle_are_cancelled_after_a_lost_reply() -> None:
     limiter = scripted(lose, throttle=lose)
     for call, want in [
-        (limiter.wait("ip", "x"), CLAIMS[:1]),
+        (limiter.wait("ip", "x", timeout=0), CLAIMS[:1]),
         (limiter.lease("ip", "x").__aenter__(), CLAIMS[:1]),
         (limiter.throttle("ip:x", 5, "1/s"), SETTLES[:1]),
     ]:

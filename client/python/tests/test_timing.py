@@ -280,7 +280,7 @@ async def test_a_failed_settlement_is_never_silent(settle: Any, reason: str, cap
         async with limiter.reserve("p", "k") as reservation:
             reservation.settle(50)
     with pytest.raises(KeyError):
-        async with limiter.reserve("p", "k"):
+        async with limiter.reserve("p", "k", 1):
             raise KeyError
     assert [(each.cost, each.reason) for each in limiter.unsettled] == [(50, reason), (0, reason)]
     assert len(caplog.messages) == 2

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 
 from ._calls import checks, plans
-from ._calls.arguments import Key, Limits, costs_on_failure, parse_limits
+from ._calls.arguments import DEFAULT_COST, Key, Limits, costs_on_failure, metered_limits, parse_limits
 from ._calls.backlog import POLL_INTERVAL, Backlog
 from ._calls.driver import LoopDriver, ThreadDriver
 from ._calls.exit import register_backlog
@@ -19,6 +19,7 @@ from ._clock import clock
 from ._connection.runtime import run_sync
 from ._connection.settings import DEFAULT_TIMEOUT, Settings
 from ._reservations import reuse
+from ._reservations.account import CostRules
 from ._reservations.open import OpenReservation, open_reservation
 from ._reservations.reservation import Lease, Reservation, reserve, take_lease
 from ._reservations.scheduler import AccountScheduler
@@ -134,17 +135,18 @@ class Limiter(_LimiterBase):
         self,
         policy: str | Limits,
         key: Key | None = None,
-        cost: int = 1,
+        cost: int = DEFAULT_COST,
         ttl: float = 600.0,
         *,
         id: str | None = None,
     ) -> Iterator[Reservation]:
         """Charges an estimate or raises Denied.
 
-        Settles when the `with` block ends, which must be within `ttl` seconds.
+        Settles when the `with` block ends, which must be within `ttl` seconds. If the block raises, a limit with a cost
+        is refunded, and a limit without a cost stays charged at 1, so that failed attempts are limited too.
         """
         entries = parse_limits(policy, key, cost)
-        reservation = run_sync(reserve(self._driver(), entries, costs_on_failure(policy), ttl, id))
+        reservation = run_sync(reserve(self._driver(), entries, costs_on_failure(policy, cost), ttl, id))
         try:
             yield reservation
         except BaseException as error:
@@ -156,7 +158,7 @@ class Limiter(_LimiterBase):
         self,
         policy: str | Limits,
         key: Key | None = None,
-        cost: int = 1,
+        cost: int = DEFAULT_COST,
         ttl: float = 600.0,
         *,
         id: str | None = None,
@@ -166,9 +168,8 @@ class Limiter(_LimiterBase):
         `id` must be unique for each attempt: if the server has seen the ID, this raises InvalidRequest.
         """
         entries = parse_limits(policy, key, cost)
-        return run_sync(
-            open_reservation(self._driver(), self._get_scheduler(), entries, costs_on_failure(policy), ttl, id)
-        )
+        rules = CostRules(costs_on_failure(policy, cost), metered_limits(policy))
+        return run_sync(open_reservation(self._driver(), self._get_scheduler(), entries, rules, ttl, id))
 
     def settle(self, policy: str, key: Key, id: str, cost: int) -> bool:
         """Sets the final cost of any process's reservation. Returns False if the server does not know the ID."""
@@ -309,17 +310,18 @@ class AsyncLimiter(_LimiterBase):
         self,
         policy: str | Limits,
         key: Key | None = None,
-        cost: int = 1,
+        cost: int = DEFAULT_COST,
         ttl: float = 600.0,
         *,
         id: str | None = None,
     ) -> AsyncIterator[Reservation]:
         """Charges an estimate or raises Denied.
 
-        Settles when the `with` block ends, which must be within `ttl` seconds.
+        Settles when the `with` block ends, which must be within `ttl` seconds. If the block raises, a limit with a cost
+        is refunded, and a limit without a cost stays charged at 1, so that failed attempts are limited too.
         """
         entries = parse_limits(policy, key, cost)
-        reservation = await reserve(self._driver(), entries, costs_on_failure(policy), ttl, id)
+        reservation = await reserve(self._driver(), entries, costs_on_failure(policy, cost), ttl, id)
         try:
             yield reservation
         except BaseException as error:
@@ -331,7 +333,7 @@ class AsyncLimiter(_LimiterBase):
         self,
         policy: str | Limits,
         key: Key | None = None,
-        cost: int = 1,
+        cost: int = DEFAULT_COST,
         ttl: float = 600.0,
         *,
         id: str | None = None,
@@ -341,7 +343,8 @@ class AsyncLimiter(_LimiterBase):
         `id` must be unique for each attempt: if the server has seen the ID, this raises InvalidRequest.
         """
         entries = parse_limits(policy, key, cost)
-        return await open_reservation(self._driver(), self._get_scheduler(), entries, costs_on_failure(policy), ttl, id)
+        rules = CostRules(costs_on_failure(policy, cost), metered_limits(policy))
+        return await open_reservation(self._driver(), self._get_scheduler(), entries, rules, ttl, id)
 
     async def settle(self, policy: str, key: Key, id: str, cost: int) -> bool:
         """Sets the final cost of any process's reservation. Returns False if the server does not know the ID."""

@@ -20,6 +20,13 @@ MAX_TEXT = 4096  # bytes
 MAX_LIMITS = 64
 
 
+class _Default(int):
+    """Distinguishes an omitted cost from an explicit cost of 1."""
+
+
+DEFAULT_COST: int = _Default(1)
+
+
 def encode_text(label: str, text: object) -> bytes:
     try:
         data = text.encode() if isinstance(text, str) else text
@@ -58,6 +65,13 @@ def parse_limits(policy: str | Limits, key: Key | None, cost: int) -> list[Entry
     ]
 
 
-def costs_on_failure(policy: str | Limits) -> list[int]:
-    """Returns each limit's cost if the reserved work fails: 1 for a list item without an explicit cost, else 0."""
-    return [int(len(limit) == 2) for limit in policy] if isinstance(policy, list | tuple) else [0]
+def costs_on_failure(policy: str | Limits, cost: int) -> list[int]:
+    """Returns each limit's cost if the reserved work fails: 1 for a limit without an explicit cost, else 0."""
+    if isinstance(policy, list | tuple):
+        return [int(len(limit) == 2) for limit in policy]
+    return [int(isinstance(cost, _Default))]
+
+
+def metered_limits(policy: str | Limits) -> list[bool]:
+    """Returns whether a stream sets each limit's cost. It does not for a list item without an explicit cost."""
+    return [len(limit) == 3 for limit in policy] if isinstance(policy, list | tuple) else [True]

@@ -12,7 +12,7 @@ import math
 import sys
 import threading
 from collections.abc import Callable, Generator
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._calls.arguments import MAX_COST
 from .._calls.driver import ThreadDriver
@@ -44,6 +44,13 @@ def _settle_deadline(tracked: TrackedCheck) -> float:
     return lifetime.earliest_end - min(TTL_MARGIN, tracked.call.ttl / 5)
 
 
+class CostRules(NamedTuple):
+    """How the limits of a reservation are charged without an explicit final cost. Each list has an item per limit."""
+
+    on_failure: list[int]  # the cost if the work fails or is cancelled
+    metered: list[bool]  # whether a stream sets the cost
+
+
 class SettleAttempt:
     """The first attempt to settle, which is made whether or not anybody waits for it. Waiting never raises."""
 
@@ -71,16 +78,14 @@ class SettleAttempt:
 
 
 class ReservationAccount:
-    def __init__(
-        self, scheduler: AccountScheduler, tracked: TrackedCheck, on_failure: list[int], id_known: bool
-    ) -> None:
+    def __init__(self, scheduler: AccountScheduler, tracked: TrackedCheck, rules: CostRules, id_known: bool) -> None:
         self.tracked = tracked
         self.id_known = id_known  # the application has the ID, so another process may settle the request
         self.metered = False
         self.count = 0  # the base cost plus the cost of the chunks so far; written only by the stream
         self.attempt = SettleAttempt()
         self._scheduler = scheduler
-        self._on_failure = on_failure  # each limit's cost if the work fails; see costs_on_failure
+        self._rules = rules
         self._explicit_costs: list[int | None] = [None] * len(tracked.entries)  # the costs passed to settle
         self._final: list[int] | None = None  # the final costs, set when the account ends
         self._sent: dict[bytes, int] = {}  # the cost that each counter was settled at
@@ -139,7 +144,7 @@ class ReservationAccount:
         return self.end()
 
     def cancel(self) -> SettleAttempt:
-        return self.end(self._on_failure)
+        return self.end(self._rules.on_failure)
 
     def end(self, costs: list[int] | None = None) -> SettleAttempt:
         if self.is_forked_or_exiting:
@@ -221,7 +226,7 @@ class ReservationAccount:
     def _current_costs(self) -> list[int]:
         if self.metered:
             count = min(self.count, MAX_COST)
-            usual = [attempt or count for attempt in self._on_failure]
+            usual = [count if metered else 1 for metered in self._rules.metered]
         else:
             usual = [estimate for _, _, estimate in self.tracked.entries]
         return [

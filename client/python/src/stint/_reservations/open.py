@@ -9,7 +9,7 @@ from .._calls.arguments import Entry, validate_units
 from .._calls.driver import Driver
 from .._errors import InvalidRequest
 from .._result import Result
-from .account import ReservationAccount, running_loop
+from .account import CostRules, ReservationAccount, running_loop
 from .meter import AsyncMeter, Meter
 from .reservation import TrackedCheck, check_or_raise
 from .scheduler import AccountScheduler
@@ -103,7 +103,7 @@ class OpenReservation:
     def cancel(self) -> Awaitable[None]:
         """Ends the reservation and its stream at cost 0.
 
-        A limit that was listed without a cost is still charged 1. Awaiting the result is optional.
+        A limit without a cost is still charged 1. Awaiting the result is optional.
         """
         attempt = self._account.cancel()
         stream = None if self._stream is None else self._stream()
@@ -113,12 +113,12 @@ class OpenReservation:
 
 
 async def open_reservation(
-    driver: Driver, scheduler: AccountScheduler, entries: list[Entry], on_failure: list[int], ttl: float, id: str | None
+    driver: Driver, scheduler: AccountScheduler, entries: list[Entry], rules: CostRules, ttl: float, id: str | None
 ) -> OpenReservation:
     tracked = TrackedCheck.for_reservation(driver, entries, ttl, id)
     tracked.renews = False  # the scheduler renews the leases instead
     result = await check_or_raise(tracked)
-    account = ReservationAccount(scheduler, tracked, on_failure, id_known=id is not None)
+    account = ReservationAccount(scheduler, tracked, rules, id_known=id is not None)
     if result.delay:
         try:
             await driver.sleep(result.delay)
