@@ -85,9 +85,9 @@ func (c *Client) tryLimitAllFromLoans(ctx context.Context, requests []Request) (
 		}
 		c.watchUsedPolicy(all[i].Policy)
 		c.cacheBlockState(all[i].Policy, all[i].Key.Key, limit.Consume, r)
-		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // compared as unsigned, so that Never (−1) is the longest wait
+		wait = longerWait(wait, r.RetryAfter)
 	}
-	whole := combineResults(each, first < 0, first, wait)
+	whole := combineResults(each, first < 0, wait)
 	whole.Local = true
 	return whole, each
 }

@@ -75,6 +75,7 @@ func (c *Client) handleCheckReply(q *checkParams, reply any, err error) (Result,
 	c.recordPolicyUse(q.policy)
 	r, err := q.parseReply(reply, 0)
 	c.cacheBlockStateForCheck(q, &r)
+	c.enforceCachedBlock(q, &r)
 	return c.counts.countResult(r, err)
 }
 
@@ -119,7 +120,7 @@ func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duratio
 	err := o.err
 	if err == nil {
 		r, err = q.parseReply(o.reply, 0)
-	} else if c.local != nil && errors.Is(err, ErrUnavailable) {
+	} else if c.local != nil && errors.Is(err, ErrUnavailable) && !c.isClosing() {
 		r, err = c.local.decide(&q)
 	}
 	return r.RetryAfter, err
@@ -139,8 +140,9 @@ func For(policy, key string, options ...Option) Request {
 // LimitAll checks up to 64 requests together: it charges all limits or, if one denies, none. With Options.Borrow,
 // the call can be decided in this process if all its limits have loans.
 //
-// The single Result is the combined decision. If the call is allowed, Delay is the longest delay of any request. If
-// it is denied, this is the Result of the first denied request, with the RetryAfter after which all requests would
+// The single Result is the combined decision. If the call is allowed, it has the Limit, Remaining, ResetAfter and
+// Reason of the request with the fewest units remaining, and the longest Delay of any request. If the call is
+// denied, it is the Result of the denial with the longest wait, with the RetryAfter after which all requests would
 // pass.
 //
 // The slice has a Result for each request, in order. There, Allowed is true if the request's own limit would allow
@@ -179,13 +181,19 @@ func (c *Client) handleLimitAllReply(requests []Request, sentAt time.Time, reply
 		c.recordPolicyUse(requests[i].q.policy)
 	}
 	all, each, err := parseLimitAllReply(requests, reply, sentAt)
-	if err == nil {
-		_, _ = c.counts.countResult(all, nil)
+	if err != nil {
+		return Result{}, nil, err
 	}
+	overruled := false
 	for i := range each {
 		c.cacheBlockStateForCheck(&requests[i].q, &each[i])
+		overruled = c.enforceCachedBlock(&requests[i].q, &each[i]) || overruled
 	}
-	return all, each, err
+	if overruled {
+		all = overruleLimitAll(&all, each, reply)
+	}
+	c.counts.countDecision(all.Allowed)
+	return all, each, nil
 }
 
 func parseLimitAllReply(requests []Request, reply any, sentAt time.Time) (Result, []Result, error) {
@@ -197,7 +205,7 @@ func parseLimitAllReply(requests []Request, reply any, sentAt time.Time) (Result
 		return Result{}, nil, errUnexpectedReply
 	}
 	entries, ok := rest[0].([]any)
-	if !ok || len(entries) != len(requests) || n[1] >= int64(len(requests)) || (n[0] != 1 && n[1] < 0) {
+	if !ok || len(entries) != len(requests) || len(entries) == 0 || n[1] >= int64(len(requests)) || (n[0] != 1 && n[1] < 0) {
 		return Result{}, nil, errUnexpectedReply
 	}
 	each := make([]Result, len(requests))
@@ -212,28 +220,29 @@ func parseLimitAllReply(requests []Request, reply any, sentAt time.Time) (Result
 			each[i].taken = 0
 		}
 	}
-	return combineResults(each, n[0] == 1, int(n[1]), durationFromMs(n[2])), each, nil
+	return combineResults(each, n[0] == 1, durationFromMs(n[2])), each, nil
 }
 
-// combineResults returns the combined Result of a LimitAll call. If the call is denied, firstDenied is the index of
-// the first denied request.
-func combineResults(each []Result, allowed bool, firstDenied int, wait time.Duration) Result {
-	if !allowed {
-		all := each[firstDenied]
-		all.RetryAfter = wait
-		for i := range each {
-			mayShareCounter := i != firstDenied && each[i].RetryAfter == Never && each[i].Limit == all.Limit
-			if mayShareCounter { // the two costs together may exceed the limit, even if each fits alone
-				all.costFits = false
-			}
-		}
-		return all
-	}
-	all := Result{Allowed: true, Delay: wait, Reason: "ok"}
+// combineResults returns the combined Result of a LimitAll call, for which each is not empty.
+func combineResults(each []Result, allowed bool, wait time.Duration) Result {
+	tightest := &each[0]
 	for i := range each {
-		if each[i].Reason != "ok" {
-			all.Reason = each[i].Reason
-			break
+		if each[i].isTighterThan(tightest) {
+			tightest = &each[i]
+		}
+	}
+	if allowed {
+		return Result{
+			Allowed: true, Delay: wait,
+			Limit: tightest.Limit, Remaining: tightest.Remaining, ResetAfter: tightest.ResetAfter, Reason: tightest.Reason,
+		}
+	}
+	all := *tightest
+	all.Allowed, all.RetryAfter = false, wait
+	for i := range each {
+		mayShareCounter := &each[i] != tightest && each[i].RetryAfter == Never && each[i].Limit == all.Limit
+		if mayShareCounter { // the two costs together may exceed the limit, even if each fits alone
+			all.costFits = false
 		}
 	}
 	return all

@@ -9,7 +9,8 @@ import (
 )
 
 // Never is the RetryAfter of a request for which waiting does not help. Either the cost exceeds the limit, a
-// non-renewing balance is too low, or the key is blocked indefinitely.
+// non-renewing balance is too low, or the key is blocked indefinitely. It is also the duration
+// of such a block in Client.Block.
 const Never time.Duration = -1
 
 // Result is the decision on a check. Its times are whole milliseconds, rounded up, so
@@ -71,6 +72,21 @@ func (r *Result) isBalanceSpent() bool {
 	byQuota := r.Reason == "quota" || r.Reason == "local"
 	return byQuota && r.RetryAfter == Never && (r.Limit == 0 || r.ResetAfter == Never || r.costFits)
 }
+
+// isTighterThan reports whether r holds the caller back more than other: it is a denial with a longer wait, or has
+// fewer units remaining.
+func (r *Result) isTighterThan(other *Result) bool {
+	switch {
+	case r.Allowed != other.Allowed:
+		return other.Allowed
+	case r.Allowed:
+		return r.Remaining < other.Remaining
+	}
+	return longerWait(r.RetryAfter, other.RetryAfter) != other.RetryAfter
+}
+
+// longerWait compares its arguments as unsigned, so that Never (−1) is the longest wait.
+func longerWait(a, b time.Duration) time.Duration { return time.Duration(max(uint64(a), uint64(b))) }
 
 // errUnexpectedReply means that the peer is not a stint server, or runs a much later version.
 var errUnexpectedReply = errors.New("client: unexpected reply format; check that the server is stint")

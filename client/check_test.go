@@ -178,7 +178,7 @@ func TestLimitAll(t *testing.T) {
 			entry("per-user", 1, 10, 9, 40, 80, simple("ok")),
 			entry("jobs", 1, 5, 1, 0, 900, simple("shadow"), "x")}}))
 		all, each, err = c.LimitAll(t.Context(), requests...)
-		if want := (Result{Allowed: true, Delay: 40 * time.Millisecond, Reason: "shadow"}); err != nil || all != want || each[1].Lease != "" {
+		if want := (Result{Allowed: true, Limit: 5, Remaining: 1, Delay: 40 * time.Millisecond, ResetAfter: 900 * time.Millisecond, Reason: "shadow"}); err != nil || all != want || each[1].Lease != "" {
 			t.Errorf("got %+v of %+v, %v", all, each, err)
 		}
 		if s := c.Stats(); s.Allowed != 1 || s.Refused != 1 {
@@ -202,6 +202,30 @@ func TestOtherReplies(t *testing.T) {
 					}
 				}
 			})
+		})
+	}
+}
+
+func TestLimitAllReportsTheTightestLimit(t *testing.T) {
+	row := func(allowed, limit, remaining, waitMs int, reason string) []any {
+		return []any{"p", allowed, limit, remaining, waitMs, 1000 * limit, reason}
+	}
+	roomy, tight := row(1, 9, 8, 0, "shadow"), row(1, 5, 2, 0, "ok")
+	brief, long, never := row(0, 3, 0, 1000, "quota"), row(0, 4, 0, 9000, "banned"), row(0, 6, 0, -1, "blocked")
+	for _, x := range []struct {
+		reply []any
+		want  Result
+	}{
+		{[]any{1, -1, 0, []any{roomy, tight, row(1, 7, 2, 0, "ok")}}, Result{Allowed: true, Limit: 5, Remaining: 2, ResetAfter: 5 * time.Second, Reason: "ok"}},
+		{[]any{0, 1, 9000, []any{tight, brief, long}}, Result{Limit: 4, RetryAfter: 9 * time.Second, ResetAfter: 4 * time.Second, Reason: "banned"}},
+		{[]any{0, 0, -1, []any{brief, never, long}}, Result{Limit: 6, RetryAfter: Never, ResetAfter: 6 * time.Second, Reason: "blocked"}},
+	} {
+		bubble(t, Options{}, always(x.reply), func(t *testing.T, _ *fake, c *Client) {
+			all, _, err := c.LimitAll(t.Context(), For("a", "k"), For("b", "k"), For("c", "k"))
+			all.costFits = false
+			if err != nil || all != x.want {
+				t.Errorf("LimitAll = %+v, %v\nwant %+v", all, err, x.want)
+			}
 		})
 	}
 }

@@ -37,7 +37,7 @@ type Client struct {
 
 	retry         time.Duration // 0 means no retries
 	outage        outageClock
-	shardOutage   outageClock  // for replies that only some keys are affected
+	shardOutages  shardOutages
 	noCheckUntil  atomic.Int64 // when to try CHECK again after it was not permitted, in ns since Client.epoch
 	retriedLeases retriedLeases
 	slotQueues    slotQueues
@@ -152,7 +152,8 @@ func (c *Client) addNodes(o *Options, dial conn.DialFunc) {
 // background. It then waits for OnUnsettled to be called for the costs that were not sent. The flush and that wait
 // together take up to FlushTimeout.
 //
-// The failure mode applies to calls that are under way or come later. Close may be called again.
+// Later calls return an error in every Mode, as do checks that Close interrupts, and middleware responds with 503.
+// For a check, that error is not ErrUnavailable. Close may be called again.
 func (c *Client) Close() error {
 	first := false
 	c.closeOnce.Do(func() { first = true })
@@ -197,6 +198,16 @@ func (c *Client) disconnect() error {
 	}
 	c.dialer.Close()
 	return errors.Join(errs...)
+}
+
+// isClosing reports whether Close has begun.
+func (c *Client) isClosing() bool {
+	select {
+	case <-c.closing:
+		return true
+	default:
+		return false
+	}
 }
 
 // Mode returns the failure mode that was set in Options.Mode, or 0 if none was set.

@@ -149,6 +149,7 @@ func (c *Client) runCheckDirect(ctx context.Context, command string, spec *check
 	c.recordPolicyUse(q.policy)
 	r, err := q.parseRawReply(x.reply)
 	c.cacheBlockStateForCheck(q, &r)
+	c.enforceCachedBlock(q, &r)
 	return c.counts.countResult(r, err)
 }
 
@@ -216,8 +217,8 @@ func (d *directTransport) execUncounted(ctx context.Context, args []string) (any
 	return decodeRESP(encoded), nil
 }
 
-// serverError is an error reply from the embedded server. It implements redis.Error, as error replies from a
-// connection do.
+// serverError is an error reply that go-redis has not decoded, as from the embedded server. It implements
+// redis.Error, as the other error replies do.
 type serverError string
 
 func (e serverError) Error() string { return string(e) }

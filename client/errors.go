@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/client/internal/reply"
 )
@@ -16,6 +18,9 @@ import (
 // failure mode, such as Lease and Usage, return it in every mode. Reservation.Settle and Reservation.Cancel instead
 // queue their costs during an outage, and return nil.
 var ErrUnavailable = errors.New("rate limiter unavailable")
+
+// errCheckAfterClose does not wrap ErrUnavailable, because applications fail open on that error.
+var errCheckAfterClose = fmt.Errorf("client: no check is possible after Close: %w", redis.ErrClosed)
 
 // errOverloaded means that a call timed out while the server was still deciding other calls.
 var errOverloaded = fmt.Errorf("%w: the server is overloaded: this call timed out while others got replies", ErrUnavailable)

@@ -212,9 +212,17 @@ func bubble(t *testing.T, o Options, answer func([]string) any, test func(*testi
 	bubbleWithDefaults(t, o, answer, test)
 }
 
+// bubbleWithDefaults keeps the default Timeout. Unless the test sets Retry, a check is one attempt without an ID,
+// which suits scripted replies.
 func bubbleWithDefaults(t *testing.T, o Options, answer func([]string) any, test func(*testing.T, *fake, *Client)) {
 	t.Helper()
-	o.Retry = cmp.Or(o.Retry, -1) // scripted replies are for one attempt without an ID, unless the test sets Retry
+	o.Retry = cmp.Or(o.Retry, -1)
+	bubbleWithRetries(t, o, answer, test)
+}
+
+// bubbleWithRetries passes the options as they are.
+func bubbleWithRetries(t *testing.T, o Options, answer func([]string) any, test func(*testing.T, *fake, *Client)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, answer)
 		if o.Addrs == nil {

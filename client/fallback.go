@@ -20,8 +20,8 @@ import (
 // Stats.Unknown.
 //
 // A mode does not hide errors that the caller has to know: wrong arguments, a key of another kind, an unknown
-// policy, a missing permission, or a server without memory. Open, Closed and Local do apply when the server rejects
-// the password or is overloaded. Open and Local log that with log/slog, once a minute.
+// policy, a missing permission, a server without memory, or a closed client. Open, Closed and Local do apply when the
+// server rejects the password or is overloaded. Open and Local log that with log/slog, once a minute.
 //
 // The zero Mode is none of the following. Checks then return an error as in mode Error, and the middleware of
 // package httplimit acts as in mode Policy.
@@ -72,10 +72,10 @@ func (c *Client) modeOf(q *checkParams) Mode { return cmp.Or(q.failMode, c.mode,
 func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }
 
 // applyFailureMode returns the result of a check that failed with err. Cached blocks and bans take precedence over
-// the failure mode. Errors that do not wrap ErrUnavailable are returned unchanged.
+// the failure mode.
 func (c *Client) applyFailureMode(q *checkParams, err error) (Result, error) {
-	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, c.counts.countIfConflict(err)
+	if err := c.errorInEveryMode(err); err != nil {
+		return Result{}, err
 	}
 	c.counts.undecided.Add(1)
 	if r, ok := c.findCachedBlock(q); ok {
@@ -90,6 +90,17 @@ func (c *Client) applyFailureMode(q *checkParams, err error) (Result, error) {
 		return c.local.decide(q)
 	}
 	return q.failOpenOrClosed(c.resolveMode(mode, q.policy)), nil
+}
+
+// errorInEveryMode returns nil if err is an outage, and otherwise the error for the caller of a check.
+func (c *Client) errorInEveryMode(err error) error {
+	switch {
+	case !errors.Is(err, ErrUnavailable):
+		return c.counts.countIfConflict(err)
+	case c.isClosing():
+		return errCheckAfterClose
+	}
+	return nil
 }
 
 // errorDespiteFailureMode returns nil if the failure mode should decide a check that failed with err. Otherwise it
@@ -127,8 +138,8 @@ func (q *checkParams) failOpenOrClosed(m Mode) Result {
 
 // applyFailureModeToAll is like applyFailureMode, for the requests of LimitAll.
 func (c *Client) applyFailureModeToAll(requests []Request, err error) (Result, []Result, error) {
-	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, nil, c.counts.countIfConflict(err)
+	if err := c.errorInEveryMode(err); err != nil {
+		return Result{}, nil, err
 	}
 	c.counts.undecided.Add(1)
 	if all, each := c.findCachedBlocks(requests); each != nil {
@@ -154,7 +165,7 @@ func (c *Client) applyFailureModeToAll(requests []Request, err error) (Result, [
 	}
 	denied := slices.IndexFunc(each, func(r Result) bool { return !r.Allowed })
 	if denied < 0 {
-		return combineResults(each, true, 0, 0), each, nil
+		return combineResults(each, true, 0), each, nil
 	}
-	return combineResults(each, false, denied, each[denied].RetryAfter), each, nil
+	return combineResults(each, false, each[denied].RetryAfter), each, nil
 }

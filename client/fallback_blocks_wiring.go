@@ -66,24 +66,53 @@ func (c *Client) findCachedBlock(q *checkParams) (Result, bool) {
 	return r, ok
 }
 
+// enforceCachedBlock replaces the result of a server's failure mode with a cached block or ban, and reports whether
+// it did. A node does not know the blocks of a shard that is down.
+func (c *Client) enforceCachedBlock(q *checkParams, r *Result) bool {
+	if c.denials.Empty() || !isFailureModeReason(r.Reason) {
+		return false
+	}
+	denial, found := c.findCachedBlock(q)
+	if found {
+		denial.localLease = r.localLease
+		*r = denial
+	}
+	return found
+}
+
+// overruleLimitAll returns the combined denial after enforceCachedBlock has changed one of each. If the server has
+// allowed the request, its other shards have charged it. Their rows in reply then get the reason "repeat", which is
+// how the server marks such charges in its own denials, so that the client cancels them.
+func overruleLimitAll(all *Result, each []Result, reply any) Result {
+	wait := all.RetryAfter
+	for i, row := range fieldAt[[]any](reply, 3) {
+		r := &each[i]
+		if all.Allowed && r.Reason == "ok" {
+			row.([]any)[1+reasonField] = "repeat"
+		}
+		r.Lease, r.taken = "", 0
+		wait = longerWait(wait, r.RetryAfter)
+	}
+	return combineResults(each, false, wait)
+}
+
 // findCachedBlocks is like findCachedBlock, for the requests of LimitAll. It returns a nil slice if no request is
 // blocked or banned. Otherwise the remaining requests are reported as allowed by the failure mode, and are not
 // charged.
 func (c *Client) findCachedBlocks(requests []Request) (Result, []Result) {
-	first, wait, each := -1, time.Duration(0), make([]Result, len(requests))
+	found, wait, each := false, time.Duration(0), make([]Result, len(requests))
 	for i := range requests {
 		q := &requests[i].q
 		r, ok := c.findCachedBlock(q)
 		if !ok {
 			r = q.failOpenOrClosed(Open)
 			r.Reason = c.resolveMode(c.modeOf(q), q.policy).String()
-		} else if first < 0 {
-			first = i
 		}
-		each[i], wait = r, time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // compared as unsigned, so that Never (−1) is the longest wait
+		found = found || ok
+		each[i], wait = r, longerWait(wait, r.RetryAfter)
 	}
-	if first < 0 {
+	if !found {
 		return Result{}, nil
 	}
-	return combineResults(each, false, first, wait), each
+	return combineResults(each, false, wait), each
 }

@@ -209,16 +209,13 @@ func (l *localLimiter) decideAll(requests []Request) (Result, []Result, error) {
 			each[i].Lease, each[i].taken = "", 0
 		}
 		// The combined wait is the longest Delay if the call is allowed, and otherwise the longest RetryAfter.
-		switch r := &each[i]; {
-		case allowed:
-			wait = max(wait, r.Delay)
-		case r.RetryAfter == Never || wait == Never:
-			wait = Never
-		default:
-			wait = max(wait, r.RetryAfter)
+		if allowed {
+			wait = max(wait, each[i].Delay)
+		} else {
+			wait = longerWait(wait, each[i].RetryAfter)
 		}
 	}
-	return combineResults(each, allowed, slices.Index(of, first), wait), each, nil
+	return combineResults(each, allowed, wait), each, nil
 }
 
 // receiptTTL returns the value for engine.Request.TTL: 0 if the check has no ID, and otherwise ttl or the default.

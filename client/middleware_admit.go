@@ -211,7 +211,7 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 	if o.unknown && slices.ContainsFunc(o.sent, func(r Request) bool { return r.q.id == "" }) {
 		// The request may already be charged, so probe with a cost of 0. The probe still shows whether a limit
 		// fails closed.
-		probe := c.sendCHECK(ctx, withID(withTTL(withoutCost(requests), ttl), rand.Text()))
+		probe := c.sendCHECK(ctx, withID(withTTL(asProbes(requests), ttl), rand.Text()))
 		if probe.err == nil && probe.hasDeniedRow() {
 			o.reply, o.rows, o.byCHECK, o.err = probe.reply, probe.rows, true, nil
 		}
@@ -323,15 +323,4 @@ func withTTL(requests []Request, ttl time.Duration) []Request {
 		}
 	}
 	return requests
-}
-
-// withoutCost returns requests of cost 0 for the same limits, without IDs.
-func withoutCost(requests []Request) []Request {
-	free := make([]Request, len(requests))
-	for i := range requests {
-		q := &requests[i].q
-		free[i] = For(q.policy, q.key, Cost(0))
-		free[i].q.address = q.address
-	}
-	return free
 }

@@ -72,7 +72,7 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 		"denial without a quorum":    {Open, twoLimits, []any{0, 1, 0, []any{undecided, closed}}, nil, false, "closed", plain},
 		"no quorum":                  {Closed, twoLimits, noQuorum, nil, false, "closed", plain},
 		"full memory, spent":         {Open, twoLimits, full, denial, false, "quota", plain + check},
-		"full memory, allowed":       {Error, twoLimits, full, checkReply(200, "", ok, limitRow(1, "open")), true, "open", plain + check},
+		"full memory, allowed":       {Error, twoLimits, full, checkReply(200, "", limitRow(1, "open"), ok), true, "open", plain + check},
 		"full memory, fails open":    {Open, twoLimits, full, full, true, "", plain + check},
 		"full memory, fails closed":  {Error, twoLimits, full, full, false, "", plain + check + "; LIMIT ip k 0 PEEK ID x; LIMIT key k 0 PEEK ID x; SETTLE ip:k x 0"},
 		"full memory, one limit":     {Error, oneLimit, full, full, false, "", "LIMIT ip k 1; CHECK ip k 1 ID x TTL 5100ms"},

@@ -17,7 +17,7 @@ import (
 type Options struct {
 	// Addrs are where the server listens: host:port, or unix:/path. For a cluster, list all nodes: a call that one
 	// node cannot decide goes to the next, and a node's failure mode applies only if no node decides within
-	// Timeout. With several addresses, each node gets 1 s to connect, however long Timeout is.
+	// Retry. With several addresses, each node gets 1 s to connect, however long Timeout is.
 	//
 	// Mode Local also works without a server. This process then decides every check itself, using Options.Policies,
 	// and loses its counters when it exits.
@@ -60,9 +60,9 @@ type Options struct {
 	// the server's memory. Mode then applies during a failover, so a key that is over its limit can pass.
 	//
 	// Timeout bounds each attempt, and Mode applies after the last. Retries also end at the context's deadline, and
-	// after half of the option TTL, or after 15 s without it. A decision by the server's own failure mode is not
-	// retried. Checks wait only at the start of a long outage: once attempts have failed for Retry, and while the
-	// circuit breaker is open, a call gets one attempt.
+	// after half of the option TTL, or after 15 s without it. With a single address, a decision by the server's
+	// own failure mode is not retried. Checks wait only at the start of a long outage: once attempts have failed for
+	// Retry, and while the circuit breaker is open, a call gets one attempt. Each shard has its own outage.
 	//
 	// A check can be charged although it ends in an error or a denial. The client cancels such a charge in the
 	// background, unless the check used Force or your own ID. After a lost reply, later attempts ask for a TTL of

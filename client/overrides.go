@@ -75,10 +75,18 @@ func (c *Client) EndOverride(ctx context.Context, policy, key string) (found boo
 }
 
 // Block denies all requests of a key under all tiers of a policy, for the given duration, or until Unblock if the
-// duration is 0. The key's other overrides apply again afterwards. The note is for operators, and may be empty.
+// duration is Never. The key's other overrides apply again afterwards. The note is for operators, and may be empty.
+//
+// A duration of 0 or less is an error, so that a computed one, as from Retry-After: 0, cannot block a key for good.
 //
 // A short block never ends a longer one. To shorten a block, call Unblock and then Block.
 func (c *Client) Block(ctx context.Context, policy, key string, duration time.Duration, note string) error {
+	switch {
+	case duration == Never:
+		duration = 0
+	case duration <= 0:
+		return fmt.Errorf("client: the duration of Block is %v: want a positive one, or client.Never to block until Unblock", duration)
+	}
 	return c.Override(ctx, policy, key, "BLOCK", duration, note)
 }
 

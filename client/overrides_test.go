@@ -41,6 +41,20 @@ func TestOverrideCommands(t *testing.T) {
 	})
 }
 
+func TestOnlyNeverBlocksForGood(t *testing.T) {
+	bubble(t, Options{}, always(1), func(t *testing.T, f *fake, c *Client) {
+		for _, duration := range []time.Duration{0, -time.Second} {
+			if err := c.Block(t.Context(), "api", "k", duration, ""); !strings.Contains(fmt.Sprint(err), "client.Never") {
+				t.Errorf("Block for %v: %v", duration, err)
+			}
+		}
+		if err := c.Block(t.Context(), "api", "k", Never, ""); err != nil {
+			t.Error(err)
+		}
+		wantCommands(t, f, "OVERRIDE SET api k BLOCK KEEPBLOCK")
+	})
+}
+
 func TestOnlyRaisesAreNotResent(t *testing.T) {
 	for _, lost := range []any{hangUp{}, failure("INDETERMINATE the leader is lost")} {
 		for limit, resent := range map[string]bool{"+500": false, "x2": false, "X2": false, "x2 day 15": false, "100 10/s": true, "day 15": true} {

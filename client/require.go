@@ -44,6 +44,9 @@ func (c *Client) Require(ctx context.Context, policies ...string) error {
 }
 
 func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
+	if c.isClosing() {
+		return errCheckAfterClose
+	}
 	if c.local != nil && c.local.noServer {
 		_, err := c.local.resolvePolicy(&checkParams{policy: policyRef})
 		return err

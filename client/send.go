@@ -42,10 +42,13 @@ func (c *Client) enterBreaker(ctx context.Context) (trial bool, err error) {
 	return trial, err
 }
 
-// checkSendable returns an error if ctx has ended or there is no server.
+// checkSendable returns an error if ctx has ended, the client is closed, or there is no server.
 func (c *Client) checkSendable(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
+	}
+	if c.running.Err() != nil { // Options.Redis would still send the command
+		return errClosed
 	}
 	if len(c.nodes) == 0 && c.direct == nil {
 		return errNoServer
@@ -81,7 +84,11 @@ func (c *Client) attemptWithFailover(ctx context.Context, at uint32, timeout tim
 		}
 	}
 	if a.Err == nil {
-		return outcome{reply: a.Reply, health: healthOK, unknown: a.Unknown}
+		o := outcome{reply: a.Reply, health: healthOK, unknown: a.Unknown}
+		if a.Fallback {
+			o.fallback = serverError(a.Outage)
+		}
+		return o
 	}
 	took := time.Since(began)
 	v, err := c.classifyError(ctx, a.Err, min(took, timeout))

@@ -143,6 +143,27 @@ func TestOverloadIsNoOutage(t *testing.T) {
 	}
 }
 
+func TestRetriesKeepAnOverloadedServerUseful(t *testing.T) {
+	bubbleWithRetries(t, Options{Mode: Policy}, nil, func(t *testing.T, f *fake, c *Client) {
+		const capacity, seconds = 600, 6
+		f.set(false, withCapacity(capacity, always(spentBucket)))
+		var all sync.WaitGroup
+		for range 3 * capacity * seconds {
+			all.Go(func() {
+				if r, err := throttle(t, c); r.Allowed || (err != nil && err != errOverloaded) {
+					t.Errorf("%+v, %v", r, err)
+				}
+			})
+			time.Sleep(time.Second / capacity / 3)
+		}
+		all.Wait()
+		if s := c.Stats(); s.Refused < capacity*seconds || s.Unknown > s.Refused/20 {
+			t.Errorf("%+v", s)
+		}
+		time.Sleep(time.Hour) // the server ends its work
+	})
+}
+
 func TestFrozenServerIsNoOverload(t *testing.T) {
 	bubbleWithDefaults(t, Options{Mode: Policy}, always(yes), func(t *testing.T, f *fake, c *Client) {
 		moveAway(f, 5*time.Millisecond)
@@ -323,7 +344,7 @@ func TestFloodStarvesNoRenewal(t *testing.T) {
 		var flood sync.WaitGroup
 		for range 1000 {
 			flood.Go(func() {
-				if _, err := throttle(t, c); !errors.Is(err, ErrUnavailable) {
+				if _, err := throttle(t, c); !errors.Is(err, ErrUnavailable) && err != errCheckAfterClose {
 					t.Error(err)
 				}
 			})

@@ -165,7 +165,7 @@ func TestCloseEndsConnecting(t *testing.T) {
 		if err := c.Close(); err != nil || connecting.Load() != 0 || time.Since(began) != 0 {
 			t.Errorf("closed with %v after %v, %d connecting", err, time.Since(began), connecting.Load())
 		}
-		if r, err := throttle(t, c); err != nil || r.Reason != "open" {
+		if r, err := throttle(t, c); err != errCheckAfterClose {
 			t.Errorf("after Close: %+v, %v", r, err)
 		}
 	})

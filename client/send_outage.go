@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -51,35 +53,59 @@ func (k *outageClock) recordFailure(began time.Time, err error, retry, memory ti
 
 // recordReply stops the clock if the outcome of an attempt shows that the outage is over.
 func (k *outageClock) recordReply(command any, o *outcome) {
-	if o.health != healthOK || !k.running.Load() {
+	if o.health != healthOK || o.fallback != nil || !k.running.Load() {
 		return
 	}
 	needsNoQuorum := o.err != nil || canReplyWithoutQuorum(command, o.reply) // such a node still rejects invalid arguments
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !needsNoQuorum || !k.lacksQuorum {
-		k.stop()
+		k.running.Store(false)
 	}
 }
-
-func (k *outageClock) stop() { k.running.Store(false) }
 
 // isInKnownOutage notes a failed attempt of a call with retries, and reports whether the call should give up.
 func (c *Client) isInKnownOutage(began time.Time, o *outcome) bool {
 	confirmed := false
-	switch {
-	case reply.IsLostShard(o.err):
-		// The client does not know a key's shard, so all shards share one clock, which no other call's success stops.
-		confirmed = c.shardOutage.recordFailure(began, o.err, c.retry, c.retry)
-	case o.health == healthFailed:
-		confirmed = c.outage.recordFailure(began, o.err, c.retry, outageMemory)
+	if o.health == healthFailed || o.fallback != nil {
+		confirmed = c.outage.recordFailure(began, cmp.Or(o.err, o.fallback), c.retry, outageMemory)
 	}
 	return confirmed || c.breaker.isOpen()
 }
 
+// shardOutages has an outageClock for each shard that is down, so that a shard that is lost for good does not end
+// the retries during another shard's failover. The client does not know a key's shard, so only the success of a call
+// that has missed a shard stops that shard's clock.
+type shardOutages struct {
+	mu     sync.Mutex
+	clocks map[string]*outageClock // by reply.NameLostShard
+}
+
+// recordFailure is like outageClock.recordFailure. An outage is forgotten if no attempt meets it for retry.
+func (s *shardOutages) recordFailure(shard string, began time.Time, retry time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.clocks == nil {
+		s.clocks = make(map[string]*outageClock)
+	}
+	if s.clocks[shard] == nil {
+		maps.DeleteFunc(s.clocks, func(_ string, k *outageClock) bool { return began.Sub(k.last) > max(retry, maxFailureGap) })
+		s.clocks[shard] = new(outageClock)
+	}
+	return s.clocks[shard].recordFailure(began, nil, retry, retry)
+}
+
+func (s *shardOutages) recordDecision(shard string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.clocks, shard)
+}
+
+// reasonField is the reason's index in a reply to LIMIT. A row begins with one more field, the policy.
+const reasonField = 5
+
 // canReplyWithoutQuorum reports whether a node that decides nothing could have sent this reply to a check.
 func canReplyWithoutQuorum(command, value any) bool {
-	const reasonField = 5 // in a reply to LIMIT; a row begins with one more field, the policy
 	isUndecidedRow := func(row any) bool { return isQuorumlessReason(fieldAt[string](row, 1+reasonField)) }
 	switch command {
 	case "LIMIT":

@@ -3,13 +3,14 @@ package client
 import (
 	"context"
 	"net"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// printed are the options of the manual's programs.
+// printed are the default retries, with a mode whose reason shows when they have ended.
 var printed = Options{Mode: Policy, Retry: 5 * time.Second}
 
 // lastingFaults are the replies of a server that decides nothing.
@@ -100,6 +101,34 @@ func TestALostShardCostsOnePause(t *testing.T) {
 		failOver("after the outage")
 		failOver("right after another")
 	})
+}
+
+func TestAShardThatStaysLostDoesNotEndTheRetriesOfAnother(t *testing.T) {
+	const someKeys = "CLUSTERDOWN no decision can be made: only some keys are affected: "
+	for _, reason := range []failure{"shard 3 is down: no leader", "this node has had no leader for 2s"} {
+		shards := func(other any) func([]string) any {
+			return func(args []string) any {
+				if args[0] == "LIMIT" && args[2] == "spent" {
+					return other
+				}
+				return lostShard
+			}
+		}
+		spent := limitRow(0, "quota")[1:]
+		bubbleWithDefaults(t, printed, shards(spent), func(t *testing.T, f *fake, c *Client) {
+			timeCheck(t, c, "first")
+			for round := range 2 {
+				f.set(false, shards(someKeys+reason))
+				time.AfterFunc(3*time.Second, func() { f.set(false, shards(spent)) })
+				if _, got := timeCheck(t, c, "spent"); got != "quota" {
+					t.Errorf("%s: a spent key gets the reason %s", reason, got)
+				}
+				if took, got := timeCheck(t, c, strconv.Itoa(round)); took > 0 || got != "open" {
+					t.Errorf("%s: a new key of the lost shard gets the reason %s after %v", reason, got, took)
+				}
+			}
+		})
+	}
 }
 
 func TestOnlyTheRowsOfAReplySayWhetherItNeededAQuorum(t *testing.T) {

@@ -44,6 +44,10 @@ type outcome struct {
 	shared  bool // the last attempt failed in a pipeline with other calls
 	final   bool // of one attempt: no retry may follow
 
+	// fallback is the outage that a node has reported, if reply comes from that node's failure mode. Nodes report
+	// it only to a client with several addresses.
+	fallback error
+
 	// The remaining fields are set only for checks.
 	sent    []Request    // the requests as sent, including client-generated IDs
 	sentAt  time.Time    // the time just before the first attempt
@@ -55,7 +59,7 @@ type outcome struct {
 
 // retryUntilDecided calls the try function until it gets a decision or a non-retryable error. It also stops when
 // ctx ends, the client closes, or the retry window has passed. The first attempt gets the full Options.Timeout,
-// even if the window is shorter.
+// even if the window is shorter. A reply from a node's failure mode is returned only if no decision follows.
 func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	began := time.Now()
 	end := began.Add(window)
@@ -65,19 +69,25 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		last := try(ctx)
 		timedOut := isTimeoutError(last.err) || last.err == errOverloaded
-		if o.err != nil && timedOut && !time.Now().Before(end) { // the retry window cut this attempt short, so report the earlier error
-			last.err = o.err
-			last.health = o.health
+		cutShortByWindow := o.err != nil && timedOut && !time.Now().Before(end)
+		lostFallback := o.fallback != nil && c.isRetryable(last.err)
+		if cutShortByWindow || lostFallback { // the earlier result says more
+			last.reply, last.fallback, last.err, last.health = o.reply, o.fallback, o.err, o.health
 		}
 		o.shared = last.shared
-		o.reply, o.err = last.reply, last.err
+		o.reply, o.fallback, o.err = last.reply, last.fallback, last.err
 		o.health = cmp.Or(last.health, o.health) // keep the earlier health if the last attempt was inconclusive
 		o.unknown = o.unknown || last.unknown
-		if last.final || !c.isRetryable(o.err) {
+		if last.final || !c.isUndecided(&o) {
 			return o
 		}
 		pause := retryPause(ctx, backoff)
 		if pause >= time.Until(end) {
+			return o
+		}
+		// An overloaded server would charge an attempt with a shorter timeout, but reply too late. Such attempts and
+		// their cancellations would waste its capacity.
+		if last.err == errOverloaded && pause+c.timeout > time.Until(end) {
 			return o
 		}
 		if backoff == minBackoff { // only now, because most calls need no retry and no second timer
@@ -93,7 +103,7 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		}
 		if errors.Is(ctx.Err(), context.Canceled) {
 			c.counts.canceled.Add(1)
-			o.err, o.health = ctx.Err(), healthUnknown
+			o = outcome{err: ctx.Err(), unknown: o.unknown}
 		}
 		if ctx.Err() != nil { // the deadline has passed: keep the last error, so that the failure mode applies
 			return o
@@ -103,6 +113,11 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 }
 
 func withJitter(backoff time.Duration) time.Duration { return backoff/2 + mathrand.N(backoff/2) }
+
+// isUndecided reports whether another attempt may get a decision that o lacks.
+func (c *Client) isUndecided(o *outcome) bool {
+	return o.fallback != nil || (o.err != nil && c.isRetryable(o.err))
+}
 
 // isRetryable reports whether another attempt may succeed after err.
 func (c *Client) isRetryable(err error) bool {
@@ -126,15 +141,18 @@ func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, t
 	if window <= 0 {
 		return try(ctx)
 	}
-	missedShard := false
+	missedShard := ""
 	return c.retryUntilDecided(ctx, window, func(ctx context.Context) outcome {
 		began := time.Now()
 		last := try(ctx)
-		if last.err == nil && missedShard {
-			c.shardOutage.stop()
-		}
-		if last.err != nil {
-			missedShard = missedShard || reply.IsLostShard(last.err)
+		switch failure := cmp.Or(last.err, last.fallback); {
+		case failure == nil && missedShard != "":
+			c.shardOutages.recordDecision(missedShard)
+		case failure == nil:
+		case reply.IsLostShard(failure):
+			missedShard = reply.NameLostShard(failure)
+			last.final = c.shardOutages.recordFailure(missedShard, began, c.retry) || c.breaker.isOpen() || last.final
+		default:
 			last.final = c.isInKnownOutage(began, &last) || last.final
 		}
 		return last
@@ -166,8 +184,17 @@ func (c *Client) retryWindow(ttl time.Duration) time.Duration {
 func (c *Client) sendCheck(ctx context.Context, window time.Duration, command string, requests []Request) outcome {
 	sentAt := time.Now()
 	expiry := expiryBounds{earliest: sentAt.Add(receiptTTL(requests))}
+	var fallbackReply any
 	o := c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome {
+		if fallbackReply != nil {
+			if probe := c.probeForQuorum(ctx, command, requests, fallbackReply); c.isUndecided(&probe) {
+				return probe
+			}
+		}
 		last := c.attempt(ctx, buildCheckCommand(command, requests))
+		if last.fallback != nil {
+			fallbackReply = last.reply
+		}
 		expiry.latest = time.Now().Add(receiptTTL(requests))
 		if last.unknown && window > 0 && mayChooseTTL(requests) {
 			requests = slices.Clone(requests)
@@ -181,6 +208,17 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 	o.sent, o.sentAt, o.expiry = requests, sentAt, expiry
 	if fields, _ := o.reply.([]any); command == "LIMITALL" && len(fields) > 3 {
 		o.rows, _ = fields[3].([]any)
+	}
+	return o
+}
+
+// probeForQuorum takes the place of a check's next attempt after a node's failure mode has given fallbackReply. It sends
+// a cost of 0, because under FAIL local each attempt would use up more of the node's share.
+func (c *Client) probeForQuorum(ctx context.Context, command string, requests []Request, fallbackReply any) outcome {
+	o := c.attempt(ctx, buildCheckCommand(command, withID(asProbes(requests), rand.Text()))) // a concurrency policy needs an ID
+	o.unknown = false
+	if o.fallback != nil {
+		o.reply = fallbackReply
 	}
 	return o
 }

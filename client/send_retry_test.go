@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -101,7 +100,7 @@ func TestRetriesEnd(t *testing.T) {
 			t.Errorf("cancelled: %v after %v", err, time.Since(began))
 		}
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
-		if _, err := throttle(t, c); !errors.Is(err, ErrUnavailable) || time.Since(began) != 2*time.Second {
+		if _, err := throttle(t, c); err != errCheckAfterClose || time.Since(began) != 2*time.Second {
 			t.Errorf("closed: %v after %v", err, time.Since(began))
 		}
 	})

@@ -16,6 +16,8 @@ type Attempt struct {
 
 	// Fallback says that Reply comes from the node's failure mode, and that this node has applied nothing.
 	Fallback bool
+	// Outage is set with Fallback: the error reply that the node would have sent without a failure mode.
+	Outage string
 	// Unknown says that another node may have applied the command. The caller sets it in a failover.
 	Unknown bool
 
@@ -38,6 +40,7 @@ func AttemptOf(value any, err error) Attempt {
 	if pair, _ := a.Reply.([]any); len(pair) == 2 && reply.IsFallbackMark(pair[0]) {
 		a.Reply = pair[1]
 		a.Fallback = true
+		a.Outage, _ = pair[0].(string)
 	}
 	if err, ok := a.Reply.(redis.Error); ok { // invalid arguments, which every node would reject
 		return Attempt{Err: err}

@@ -7,6 +7,7 @@ package reply
 
 import (
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -99,6 +100,21 @@ func IsError(err error) bool {
 // IsLostShard reports whether an error reply says that the outage affects only some shards.
 func IsLostShard(err error) bool {
 	return store.ParseReply(replyText(err)).Cause == store.CauseSomeKeys
+}
+
+var (
+	shardNumber = regexp.MustCompile(`\bshard \d+`)
+	digits      = regexp.MustCompile(`\d+`)
+)
+
+// NameLostShard returns a name for the shard that a reply with IsLostShard is about. A node gives the number of
+// another shard, but not of its own. The text then stands for that shard, without numbers such as a duration.
+func NameLostShard(err error) string {
+	_, text, _ := strings.Cut(replyText(err), store.SomeKeys)
+	if name := shardNumber.FindString(text); name != "" {
+		return name
+	}
+	return digits.ReplaceAllString(text, "")
 }
 
 // IsProtectedMode reports whether an Unauthorized reply is due to protected mode, and not to a rejected password.

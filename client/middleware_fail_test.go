@@ -1,0 +1,50 @@
+package client
+
+import (
+	"testing"
+
+	"github.com/stint-dev/stint/client/internal/admit"
+)
+
+var allModes = []Mode{unset, Open, Closed, Local, Policy, Error}
+
+func TestFailReplacesTheMode(t *testing.T) {
+	for reply, mayFailOpen := range map[failure]bool{
+		noQuorum: true, lostReply: true, full: true, unknownPolicy: true,
+		wrongPassword: false, "NOPERM no": false, "ERR invalid key": false,
+	} {
+		for _, mode := range allModes {
+			bubble(t, Options{Mode: mode}, always(reply), func(t *testing.T, _ *fake, c *Client) {
+				for range 5 { // the circuit breaker opens meanwhile
+					for _, fail := range []admit.Fail{admit.FailOpen, admit.FailClosed} {
+						all, each, _, err := c.admit(t.Context(), []admit.Limit{{Policy: "p", Key: "k", Cost: 1, Fail: fail}})
+						if all.Allowed != (mayFailOpen && fail == admit.FailOpen) || each != nil || err == nil {
+							t.Fatalf("%s, mode %v, fail %d: admit = %+v, %v", reply, mode, fail, all, err)
+						}
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestKnownBlocksHoldInEveryMiddleware(t *testing.T) {
+	const address, other = "192.0.2.1", "192.0.2.2"
+	replies := map[string]any{"blocked": []any{0, 5, 0, -1, -1, "blocked"}, "k": []any{0, 5, 0, -1, -1, "address"}}
+	for _, mode := range allModes {
+		for _, fail := range []admit.Fail{admit.FailUnset, admit.FailOpen, admit.FailClosed} {
+			bubble(t, Options{Mode: mode}, func(args []string) any { return replies[args[2]] }, func(t *testing.T, f *fake, c *Client) {
+				reasonFor := func(key, address string) string {
+					all, _, _, _ := c.admit(t.Context(), []admit.Limit{{Policy: "p", Key: key, Cost: 1, Address: address, Fail: fail}})
+					return all.Reason
+				}
+				reasonFor("blocked", "192.0.2.3")
+				reasonFor("k", address)
+				f.set(true, always(hangUp{}))
+				if reasonFor("blocked", other) != "blocked" || reasonFor("new", address) != "blocked" || reasonFor("k", other) == "blocked" {
+					t.Errorf("mode %v, fail %d: a block is forgotten, or applies to the wrong caller", mode, fail)
+				}
+			})
+		}
+	}
+}

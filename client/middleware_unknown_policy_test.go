@@ -1,0 +1,65 @@
+package client
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/stint-dev/stint/client/internal/admit"
+)
+
+const unknownPolicy = failure("ERR unknown policy 'typo'")
+
+var withTypo = []admit.Limit{{Policy: "typo", Key: "k", Cost: 1}, oneLimit[0]}
+
+func TestAnUnknownPolicyLiftsNoOtherLimit(t *testing.T) {
+	for name, x := range map[string]struct {
+		mode       Mode
+		row        []any
+		runs, sent bool
+	}{
+		"allowed":      {Policy, limitRow(1, "ok"), true, true},
+		"spent":        {Policy, limitRow(0, "quota"), false, true},
+		"fails closed": {Closed, limitRow(1, "ok"), false, false},
+	} {
+		answer := func(args []string) any {
+			if slices.Contains(args, "typo") {
+				return unknownPolicy
+			}
+			return x.row[1:]
+		}
+		bubble(t, Options{Mode: x.mode}, answer, func(t *testing.T, f *fake, c *Client) {
+			all, each, _, err := c.admit(t.Context(), withTypo)
+			charged := slices.Contains(f.took(), "LIMIT ip k 1")
+			if all.Allowed != x.runs || charged != x.sent || !errors.Is(err, ErrUnknownPolicy) {
+				t.Fatalf("%s: admit = %+v, %v, and the known limit is checked: %v", name, all, err, charged)
+			}
+			if x.sent && (each[0].Reason != "unknown" || each[1].Reason != x.row[6]) {
+				t.Errorf("%s: %+v", name, each)
+			}
+		})
+	}
+}
+
+func TestAPolicyThatIsCreatedDuringTheRequestApplies(t *testing.T) {
+	ok := limitRow(1, "ok")
+	replies := inTurn(unknownPolicy, ok[1:], ok[1:], []any{0, 0, 600, []any{limitRow(0, "quota"), ok}})
+	bubble(t, Options{Mode: Open}, replies, func(t *testing.T, _ *fake, c *Client) {
+		if all, _, _, err := c.admit(t.Context(), withTypo); err != nil || all.Reason != "quota" {
+			t.Errorf("admit = %+v, %v", all, err)
+		}
+	})
+}
+
+func TestAnUnknownPolicyLiftsNoOtherLimitWithoutAServer(t *testing.T) {
+	c, err := New(Options{Mode: Local, Policies: map[string]string{"ip": "1 1/d"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, want := range []bool{true, false} {
+		if all, _, _, err := c.admit(t.Context(), withTypo); all.Allowed != want || !errors.Is(err, ErrUnknownPolicy) {
+			t.Errorf("admit = %+v, %v", all, err)
+		}
+	}
+}
