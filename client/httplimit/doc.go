@@ -1,27 +1,29 @@
 // Package httplimit is net/http middleware that enforces the policies of a stint server. Applications may import it.
 //
-//	limits, err := client.New(client.Options{
-//		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Policy,   // in an outage, each limit follows its policy's failure mode
-//		Retry: 5 * time.Second, // limits hold through a failover or a restart
-//	})
+//	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:6390"}})
 //	if err != nil {
 //		log.Fatal(err)
 //	}
-//	err = limits.Require(ctx, "api")
-//	if errors.Is(err, client.ErrUnavailable) {
-//		log.Print("starting without stint: ", err)
-//	} else if err != nil {
-//		log.Fatal(err)
-//	}
-//	limited := httplimit.New(limits, "api", httplimit.Header("X-Api-Key"))
-//	log.Fatal(http.ListenAndServe(":8000", limited(handler)))
+//	defer limits.Close()
+//	limited := httplimit.New(limits, "api", httplimit.SecretHeader("X-Api-Key"))
+//	log.Print(http.ListenAndServe(":8000", limited(handler)))
 //
 // The policy api says what is allowed. This one allows a burst of 20 requests, and 100 a minute after that:
 //
 //	stint call POLICY SET api 20 100/m
 //
-// To try a policy out, put SHADOW at its end: it counts, but lets everybody pass.
+// To try a policy out, put SHADOW at its end: it counts, but lets everybody pass. To stop the program at its
+// start if a policy is misspelt, call [client.Client.Require].
+//
+// One middleware can check several limits, and choose a tier by the caller's plan:
+//
+//	limited := httplimit.New(limits, "user", user, httplimit.Tier(plan), httplimit.And("org", org))
+//
+// # Keys
+//
+// A [Key] says who is counted. Take it from the authenticated identity, or use [Address], [Header] or [SecretHeader].
+// The server stores keys and shows them to operators, so a credential needs [SecretHeader] or [SecretCookie], which
+// hash it. The packages for Python and Node derive the same keys from addresses and headers.
 //
 // # The response to a denied request
 //
@@ -51,7 +53,7 @@
 // A request without a key is counted under its peer's address. So if you run behind proxies, list them even if
 // your key is not an address:
 //
-//	key := httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
+//	key := httplimit.SecretHeader("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
 //
 // If the client's address or its network is blocked under a policy, the request is denied whatever its key.
 // The address's other overrides do not apply to a key.
@@ -64,7 +66,7 @@
 //
 // Each of these signs of a wrong setup is logged by log/slog once per client, with the fix: a request has no
 // address, the address looks like a proxy's, a public peer names the address in a header, a key function of yours
-// returns an address, a CORS layer runs after the limiter, or preflights reach handlers.
+// returns an address, or a preflight reaches the limiter.
 //
 // # Layers
 //
@@ -85,42 +87,35 @@
 // read a denial. The middleware adds Retry-After and its other fields to Access-Control-Expose-Headers, but never allows
 // an origin.
 //
-// A preflight that gets to the middleware is free if a CORS layer or a router answers it, and charged if a handler does.
-// A router's response is a status such as 405. A CORS layer, such as rs/cors or gorilla/handlers, responds with CORS
-// headers and no body. The middleware can mistake a handler that responds without a body for a CORS layer, and charge
-// nothing. That happens in frameworks such as Gin and Echo, or when a CORS layer inside the limiter passes preflights on.
-//
-// # Keys of earlier releases
-//
-// Earlier releases stored some keys in a non-canonical form, such as "bearer t" for "Bearer t", or a NAT64 network. Such
-// a legacy key stays in use while it outranks the canonical key: a block ranks highest, then another override, a ban, and
-// usage. The middleware looks the keys up with INSPECT, and caches the result for a second. If a lookup fails and
-// nothing is cached, it uses the legacy key.
+// A preflight that reaches the middleware is checked and charged like any other request.
 //
 // # Without a decision
 //
-// While the server is down or too slow, the client's mode says what happens:
+// A check is retried through a failover: see [client.Options.Retry]. If no node decides it in that time, the first of
+// these settings that is given applies:
 //
-//   - [client.Policy]: status 503 if the policy is known to have FAIL closed or FAIL local, if the server is overloaded,
-//     or if it rejects the password. Otherwise the request passes.
-//   - [client.Open]: the request passes.
-//   - [client.Local]: this process decides by its share of the limit.
-//   - [client.Closed]: the caller gets status 503.
-//   - [client.Error], the default: the same, and the error is logged.
+//   - the middleware's option [Fail]
+//   - the client's [client.Options.Mode]
+//   - the failure mode of each policy
 //
-// In every mode, a key or an address that this client has seen blocked stays denied.
+// In the last case, the caller gets status 503 if a policy has FAIL closed or FAIL local, or if the server is overloaded
+// or rejects the password. Otherwise the request passes. The client learns those modes in the background as soon as the
+// middleware is made, and again every 10 s. A policy whose mode it has never learned fails open, so give a security
+// limit Fail(client.Closed).
 //
-// [client.Options.OnChange] is called when a few failures in a row open the circuit breaker, and when it closes. Use it
-// to log an outage, which callers do not notice in the modes Open and Local.
+// Whatever the settings are, a key or an address that this client has seen blocked stays denied. A missing permission
+// and a closed client give status 503.
 //
-// If the policy does not exist or the server has no memory left, requests pass if they fail open or local and get
-// status 503 if not, and the log says why. If the user lacks a permission, they get 503 in every mode.
+// If a policy does not exist, the log says so, and the request's other limits still apply. The same settings say whether
+// the unknown policy lets the request pass. If it does not, nothing is charged.
 //
-// While the server replies, its failure modes take precedence over the client's. A limit can still deny a request if
-// the server can decide it, or if its policy has FAIL closed or FAIL local. When the server reports full memory, a lost
-// shard or an unknown outcome, the middleware gets that decision with CHECK, in a second round trip with its own Timeout.
-// Only the client's mode applies if the user lacks +check, or with [client.Options.Direct]. If a request does not run,
-// any charges made under its request ID are cancelled.
+// While the server replies, its failure modes take precedence. A limit can still deny a request if the server can
+// decide it, or if its policy has FAIL closed or FAIL local. When the server reports full memory, a lost shard or an
+// unknown outcome, the middleware gets that decision with CHECK, in a second round trip with its own Timeout. Only the
+// settings above apply if the user lacks +check, or with [client.Options.Direct]. If a request does not run, any
+// charges made under its request ID are cancelled.
+//
+// [client.Options.OnChange] is called when a few failures in a row open the circuit breaker, and when it closes.
 //
 // # Without a server
 //

@@ -1,6 +1,7 @@
 package httplimit_test
 
 import (
+	"context"
 	"fmt"
 	"log"
 	"net/http"
@@ -10,12 +11,12 @@ import (
 	"github.com/stint-dev/stint/client/httplimit"
 )
 
-// The examples need no server. With one, set Addrs, Mode and Retry as the package comment does.
+// The examples need no server. With one, set only Addrs, as the package comment does.
 func newClient() *client.Client {
 	limits, err := client.New(client.Options{
 		Mode: client.Local,
 		Policies: map[string]string{
-			"api":     "token-bucket 2 1/h",
+			"api":     "token-bucket 2 1/h TIER pro 20 10/h",
 			"daily":   "fixed-window 1000 1d",
 			"login":   "sliding-log 2 15m",
 			"exports": "concurrency 1 30s",
@@ -74,6 +75,46 @@ func ExampleAnd() {
 		httplimit.And("daily", httplimit.Combine(httplimit.SecretHeader("X-Api-Key"), path)))
 	get(limited(hello), "/reports")
 	// Output: 200 hello
+}
+
+// Alice has the plan pro, and so a burst of 20 instead of 2.
+func ExampleTier() {
+	limits := newClient()
+	defer limits.Close()
+
+	plans := map[string]string{"alice": "pro"}
+	plan := func(r *http.Request) string { return plans[r.Header.Get("X-Api-Key")] }
+	handler := httplimit.New(limits, "api", httplimit.SecretHeader("X-Api-Key"), httplimit.Tier(plan))(hello)
+	for range 3 {
+		get(handler, "/")
+	}
+	// Output:
+	// 200 hello
+	// 200 hello
+	// 200 hello
+}
+
+// No login is attempted unless its limit can be checked. Here the policy is misspelt.
+func ExampleFail() {
+	limits := newClient()
+	defer limits.Close()
+
+	get(httplimit.New(limits, "log-in", httplimit.Address(), httplimit.Fail(client.Closed))(hello), "/login")
+	// Output:
+	// 503 {"type":"https://iana.org/assignments/http-problem-types#temporary-reduced-capacity","title":"Service unavailable","status":503,"detail":"The service cannot check your limit at the moment. Try again in 1 second."}
+}
+
+// A direct call finds the counter of the middleware.
+func ExampleSecretKey() {
+	limits := newClient()
+	defer limits.Close()
+
+	get(httplimit.New(limits, "api", httplimit.SecretHeader("X-Api-Key"))(hello), "/")
+	result, err := limits.Limit(context.Background(), "api", httplimit.SecretKey("X-Api-Key", "alice"), client.Cost(0))
+	fmt.Println(result.Remaining, err)
+	// Output:
+	// 200 hello
+	// 1 <nil>
 }
 
 // One export of each API key runs at a time. Its place is free when the handler ends.

@@ -31,7 +31,7 @@ func scripted(t *testing.T, reply func(command string) string) *client.Client {
 		_ = listener.Close()
 		<-served
 	})
-	return newClient(t, client.Options{Addrs: []string{listener.Addr().String()}, Timeout: 30 * time.Second, Mode: client.Open})
+	return newClient(t, client.Options{Addrs: []string{listener.Addr().String()}, Timeout: 30 * time.Second, Retry: -1, Mode: client.Open})
 }
 
 func sameKey(*http.Request) string { return "k" }

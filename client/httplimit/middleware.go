@@ -68,6 +68,9 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 
 func writeDenial(w http.ResponseWriter, _ *http.Request, d *Decision) {
 	status := d.Status()
+	if d.Mode() == "closed" { // no limit was checked, so none is named as violated
+		d = &Decision{Wait: d.Wait}
+	}
 	w.WriteHeader(status)
 	_, _ = w.Write(d.Problem(status)) // ignore the error: the caller may have disconnected
 }

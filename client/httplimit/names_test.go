@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/client"
 )
 
 type sharedNames struct {
@@ -108,6 +110,14 @@ func TestTierNeedsANameWithoutATier(t *testing.T) {
 	for text, want := range map[string]string{"token-bucket:1:1/s": "has no tiers", "ten@pro": "already has a tier", "ten@": "already has a tier"} {
 		if got := panicText(func() { New(c, text, sameKey, pro) }); !strings.Contains(got, want) {
 			t.Errorf("%s: the panic is %q", text, got)
+		}
+	}
+}
+
+func TestFailTakesOnlyOpenAndClosed(t *testing.T) {
+	for _, mode := range []client.Mode{0, client.Local, client.Policy, client.Error, 99} {
+		if got := panicText(func() { Fail(mode) }); !strings.Contains(got, "want client.Open or client.Closed") {
+			t.Errorf("%v: the panic is %q", mode, got)
 		}
 	}
 }

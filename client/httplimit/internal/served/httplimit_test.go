@@ -380,7 +380,7 @@ func TestDelay(t *testing.T) {
 func TestFailureModes(t *testing.T) {
 	for mode, want := range map[client.Mode]int{client.Error: 503, client.Open: 204, client.Closed: 503} {
 		t.Run(mode.String(), func(t *testing.T) {
-			c := newClient(t, client.Options{Addrs: []string{"unix:/nowhere"}, Mode: mode})
+			c := newClient(t, client.Options{Addrs: []string{"unix:/nowhere"}, Mode: mode, Retry: -1})
 			var seen *Decision
 			var why error
 			observe := func(_ *http.Request, d *Decision, err error) { seen, why = d, err }
