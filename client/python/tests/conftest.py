@@ -9,6 +9,7 @@ from harness import Awaited, Proxy, Server, reserved_port, serve
 from virtual import VirtualLoop
 
 import stint
+from stint._calls.learner import ModeLearner
 
 NOW = "1893501000000000000"
 
@@ -26,6 +27,12 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     else:
         asyncio.run(asyncio.wait_for(job, 60))
     return True
+
+
+@pytest.fixture(autouse=True)
+def no_probes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keeps middleware from probing in the background, where it would take a test's faults or dial a made-up host."""
+    monkeypatch.setattr(ModeLearner, "start", lambda learner: None)
 
 
 @pytest.fixture(scope="session")

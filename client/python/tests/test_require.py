@@ -10,7 +10,7 @@ from harness import Server
 from test_timing import Scripted, decision, row
 
 import stint
-from stint._calls.modes import FailureModeCache, mode_cache_for
+from stint._calls.modes import FailureModeCache
 from stint._calls.require import require_policies
 
 
@@ -37,8 +37,8 @@ def test_require_learns_in_spite_of_a_mistake_and_leaves_no_thread_for_a_fork(se
     with pytest.raises(stint.UnknownPolicy, match="policy 'apj' is required"):
         limiter.require("apj", "login", "api")
     assert set(threading.enumerate()) <= before
-    assert fails_closed(mode_cache_for(limiter), b"login")
-    assert not fails_closed(mode_cache_for(limiter), b"api")
+    assert fails_closed(limiter._learner.modes, b"login")
+    assert not fails_closed(limiter._learner.modes, b"api")
 
 
 def test_require_leaves_nothing_in_its_event_loop(server: Server) -> None:
@@ -47,7 +47,7 @@ def test_require_leaves_nothing_in_its_event_loop(server: Server) -> None:
     with contextlib.closing(asyncio.new_event_loop()) as loop:
         loop.run_until_complete(limiter.require("login"))
         assert not asyncio.all_tasks(loop)
-    assert fails_closed(mode_cache_for(limiter), b"login")
+    assert fails_closed(limiter._learner.modes, b"login")
 
 
 async def test_the_errors_of_require(server: Server, refusing: str, limiter_class: Any) -> None:
@@ -71,8 +71,7 @@ async def test_the_errors_of_require(server: Server, refusing: str, limiter_clas
 async def test_a_failure_mode_is_an_outage_which_a_mistake_outranks(second: Any, error: Any, message: str) -> None:
     replies = {b"login": [*decision(row(0, reason=b"closed")), [b"closed"]], b"api": second}
     limiter = Scripted(check=lambda call: replies[call.command[1]])
-    modes = FailureModeCache()
     with pytest.raises(error, match=message):
-        await require_policies(limiter.driver, modes, ["login", "api"])
-    assert fails_closed(modes, b"login")
+        await require_policies(limiter.driver, limiter._learner, ["login", "api"])
+    assert fails_closed(limiter._learner.modes, b"login")
     assert await limiter.names() == [b"CHECK", b"CHECK"]

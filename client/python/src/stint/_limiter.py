@@ -10,9 +10,10 @@ from contextlib import asynccontextmanager, contextmanager
 from ._calls import checks, plans
 from ._calls.arguments import DEFAULT_COST, Key, Limits, costs_on_failure, metered_limits, parse_limits
 from ._calls.backlog import POLL_INTERVAL, Backlog
+from ._calls.blocks import BlockCache
 from ._calls.driver import LoopDriver, ThreadDriver
 from ._calls.exit import register_backlog
-from ._calls.modes import mode_cache_for
+from ._calls.learner import ModeLearner
 from ._calls.require import require_policies
 from ._calls.wait import wait_for_turn
 from ._clock import clock
@@ -35,11 +36,23 @@ class _LimiterBase:
         self._settings = settings
         self._backlogs: dict[int, Backlog] = {}
         self._keepers: dict[int, AccountScheduler] = {}
+        self._make_caches()
 
     def __getstate__(self) -> dict[str, object]:
-        # A copy creates its own drivers, backlogs and schedulers. The attribute names are part of existing
+        # A copy creates its own drivers, backlogs, schedulers and caches. The attribute names are part of existing
         # pickles.
-        return {**vars(self), "_drivers": {}, "_backlogs": {}, "_keepers": {}}
+        state = {**vars(self), "_drivers": {}, "_backlogs": {}, "_keepers": {}}
+        del state["_learner"], state["_blocks"]
+        return state
+
+    def __setstate__(self, state: dict[str, object]) -> None:
+        vars(self).update(state)
+        self._make_caches()
+
+    def _make_caches(self) -> None:
+        """Makes the state for outages, which all threads and event loops share, and which a forked child inherits."""
+        self._learner = ModeLearner(self._settings.nodes)
+        self._blocks = BlockCache(clock)
 
     def _get_scheduler(self) -> AccountScheduler:
         pid = os.getpid()
@@ -94,17 +107,17 @@ class Limiter(_LimiterBase):
         pid = os.getpid()
         if driver := self._drivers.get(pid):
             return driver
-        return self._drivers.setdefault(pid, ThreadDriver(self._settings, self._get_backlog()))
+        return self._drivers.setdefault(pid, ThreadDriver(self._settings, self._get_backlog(), self._blocks))
 
     def require(self, *policies: str) -> None:
-        """Verifies policies at the application's start, and learns their failure modes for the middleware.
+        """Verifies policies at the application's start. The middleware then keeps their failure modes up to date.
 
         It charges nothing. It raises UnknownPolicy or AuthError for a configuration error, and otherwise Unavailable in
         an outage.
         """
         # Use a copy, to leave no thread or connection in a process that is about to fork.
         with copy.copy(self) as temporary:
-            run_sync(require_policies(temporary._driver(), mode_cache_for(self), policies))
+            run_sync(require_policies(temporary._driver(), self._learner, policies))
 
     def limit(self, policy: str | Limits, key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
@@ -227,6 +240,7 @@ class Limiter(_LimiterBase):
     def close(self) -> None:
         """Settles open streams, flushes queued settlements, and closes the connections. A later call reconnects."""
         began = clock()
+        self._learner.stop()
         if driver := self._drivers.pop(os.getpid(), None):
             driver.close()
         if backlog := self._backlogs.get(os.getpid()):
@@ -268,18 +282,18 @@ class AsyncLimiter(_LimiterBase):
             for pid, loop in list(self._drivers):
                 if loop.is_closed():
                     self._drivers.pop((pid, loop), None)
-            driver = self._drivers[here] = LoopDriver(self._settings, self._get_backlog())
+            driver = self._drivers[here] = LoopDriver(self._settings, self._get_backlog(), self._blocks)
         return driver
 
     async def require(self, *policies: str) -> None:
-        """Verifies policies at the application's start, and learns their failure modes for the middleware.
+        """Verifies policies at the application's start. The middleware then keeps their failure modes up to date.
 
         It charges nothing. It raises UnknownPolicy or AuthError for a configuration error, and otherwise Unavailable in
         an outage.
         """
         # Use a copy, to leave no task or connection on this event loop, which may never run again.
         async with copy.copy(self) as temporary:
-            await require_policies(temporary._driver(), mode_cache_for(self), policies)
+            await require_policies(temporary._driver(), self._learner, policies)
 
     async def limit(self, policy: str | Limits, key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
@@ -402,6 +416,7 @@ class AsyncLimiter(_LimiterBase):
     async def aclose(self) -> None:
         """Settles this loop's open streams, flushes queued settlements, and disconnects. A later call reconnects."""
         began = clock()
+        self._learner.stop()
         if driver := self._drivers.pop((os.getpid(), asyncio.get_running_loop()), None):
             await driver.close()
         await self._flush(began)

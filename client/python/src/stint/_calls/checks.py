@@ -7,8 +7,11 @@ from .._connection.call import Call
 from .._connection.endpoint import Command
 from .._connection.runtime import Runtime
 from .._connection.settings import RECEIPT_MARGIN
-from .._result import ALLOWED, REASON, WAIT_MS, Period, Result, decode_period
+from .._errors import Unavailable
+from .._names import counter_name
+from .._result import ALLOWED, LEASE, REASON, WAIT_MS, Period, Result, decode_period
 from .arguments import Entry, Key, encode_text, validate_units
+from .blocks import Addresses
 from .cancel import cancel_check
 from .driver import Driver
 
@@ -42,16 +45,42 @@ async def send_and_wait(runtime: Runtime, call: Call) -> Any:
     return await runtime.await_reply(call)
 
 
-async def await_decision(driver: Driver, call: Call, entries: list[Entry]) -> Result:
-    """Waits for the reply to a CHECK. After a denial or an error, cancels any charges in the background."""
+async def await_decision(driver: Driver, call: Call, entries: list[Entry], addresses: Addresses = ()) -> Result:
+    """Waits for the reply to a CHECK. After a denial or an error, cancels any charges in the background.
+
+    While no node decides, it returns the denial for a known block or ban.
+    """
     try:
         result = Result(await driver.await_reply(call))
     except BaseException as error:
         cancel_check(driver, call, entries, error)
-        raise
+        denial = find_known_denial(driver, entries, error, addresses)
+        if denial is None:
+            raise
+        return denial
+    return conclude_check(driver, call, entries, result, addresses)
+
+
+def find_known_denial(
+    driver: Driver, entries: list[Entry], error: BaseException, addresses: Addresses = ()
+) -> Result | None:
+    """Returns the denial that replaces an outage's error, if the caller has a known block or ban."""
+    return driver.blocks.find_denial(entries, addresses) if isinstance(error, Unavailable) else None
+
+
+def conclude_check(
+    driver: Driver, call: Call, entries: list[Entry], result: Result, addresses: Addresses = ()
+) -> Result:
+    """Returns a check's reply, or the known block that a failure mode has missed. Cancels the charges of a denial."""
+    denial = driver.blocks.review_result(entries, result, addresses)
     if not result.allowed:
         cancel_check(driver, call, entries, result)
-    return result
+    elif denial is not None:
+        cancel_check(driver, call, entries, denial)
+        for (policy, key, _), row in zip(entries, result._rows, strict=True):
+            if call.id is not None and len(row) > LEASE and row[REASON] == b"local":
+                driver.session.local_releases.add(counter_name(policy, key), call.id)
+    return result if denial is None else denial
 
 
 async def limit(driver: Driver, entries: list[Entry]) -> Result:
@@ -62,7 +91,17 @@ async def limit(driver: Driver, entries: list[Entry]) -> Result:
 
 async def peek(driver: Driver, policy: str, key: Key, cost: int) -> Result:
     entry = encode_text("policy", policy), encode_text("key", key), validate_units("cost", cost)
-    return decode_peek(entry, await send_and_wait(driver, make_peek_call(entry)))
+    try:
+        result = decode_peek(entry, await send_and_wait(driver, make_peek_call(entry)))
+    except Unavailable:
+        denial = driver.blocks.find_denial([entry])
+        if denial is None:
+            raise
+    else:
+        denial = driver.blocks.review_result([entry], result)
+        if denial is None:
+            return result
+    return decode_peek(entry, denial._rows[0][1:])
 
 
 def make_peek_call(entry: Entry) -> Call:

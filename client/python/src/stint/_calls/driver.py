@@ -11,6 +11,7 @@ from .._connection.settings import Settings
 from .._connection.threads import ThreadRuntime
 from .._log import ErrorLog
 from .backlog import Backlog
+from .blocks import BlockCache
 from .slots import SlotQueue
 from .streaks import Streaks
 from .waiters import QueueName, WaitQueue
@@ -21,9 +22,10 @@ class Driver(Runtime):
     # every later command on the same connection.
     grants: Runtime
 
-    def __init__(self, settings: Settings, backlog: Backlog) -> None:
+    def __init__(self, settings: Settings, backlog: Backlog, blocks: BlockCache | None = None) -> None:
         super().__init__(settings)
         self.backlog = backlog
+        self.blocks = blocks or BlockCache(clock)
         self.log = ErrorLog(clock)
         self.wait_queues: dict[QueueName, WaitQueue] = {}
         # Separate from `wait_queues`, whose heads sleep until a lease expires, and so would miss a release.
@@ -56,8 +58,8 @@ class ThreadDriver(Driver, ThreadRuntime):
 
     grants: ThreadRuntime
 
-    def __init__(self, settings: Settings, backlog: Backlog) -> None:
-        super().__init__(settings, backlog)
+    def __init__(self, settings: Settings, backlog: Backlog, blocks: BlockCache | None = None) -> None:
+        super().__init__(settings, backlog, blocks)
         self.grants = ThreadRuntime(settings)
 
     def close(self) -> None:
@@ -73,8 +75,8 @@ class LoopDriver(Driver, LoopRuntime):
 
     grants: LoopRuntime
 
-    def __init__(self, settings: Settings, backlog: Backlog) -> None:
-        super().__init__(settings, backlog)
+    def __init__(self, settings: Settings, backlog: Backlog, blocks: BlockCache | None = None) -> None:
+        super().__init__(settings, backlog, blocks)
         self.grants = LoopRuntime(settings)
 
     async def close(self) -> None:

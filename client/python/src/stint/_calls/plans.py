@@ -61,7 +61,9 @@ async def end_override(driver: Driver, policy: str, key: Key) -> None:
 
 
 async def unblock(driver: Driver, policy: str, key: Key) -> None:
-    await _send_change(driver, (b"OVERRIDE", b"DEL", *_policy_and_key(policy, key), b"BLOCK"))
+    target = _policy_and_key(policy, key)
+    await _send_change(driver, (b"OVERRIDE", b"DEL", *target, b"BLOCK"))
+    driver.blocks.forget_block(*target)
 
 
 async def overrides(driver: Driver, policy: str, key: Key) -> list[Override]:

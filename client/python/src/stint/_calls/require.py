@@ -2,43 +2,33 @@
 
 from collections.abc import Sequence
 
-from .._connection.call import Call
 from .._errors import InvalidRequest, StintError, Unavailable
 from .._result import FAILURE_MODES, REASON, Result
 from .arguments import Entry, encode_text
-from .checks import make_check_call
 from .driver import Driver
+from .learner import ModeLearner
 from .modes import FailureModeCache
+from .probes import PROBE_KEY, send_probe
 
-KEY = b"stint-require"
 
-
-async def require_policies(driver: Driver, modes: FailureModeCache, policies: Sequence[str]) -> None:
+async def require_policies(driver: Driver, learner: ModeLearner, policies: Sequence[str]) -> None:
     """Checks each policy separately, so that an error for one policy does not hide another's failure mode."""
     if not policies:
         raise InvalidRequest('require needs at least one policy, as in require("api")')
-    entries = [(encode_text("policy", policy), KEY, 0) for policy in policies]
-    calls = [_send_check(driver, entry) for entry in entries]
+    entries = [(encode_text("policy", policy), PROBE_KEY, 0) for policy in policies]
+    for name, _, _ in entries:
+        learner.watched.pin(name)
+    calls = [send_probe(driver, [entry], has_timeout=False) for entry in entries]
     errors: list[StintError] = []
     for policy, entry, call in zip(policies, entries, calls, strict=True):
         try:
-            _learn_mode(modes, entry, Result(await driver.await_reply(call)))
+            _learn_mode(learner.modes, entry, Result(await driver.await_reply(call)))
         except StintError as error:
             errors.append(type(error)(f"policy {policy!r} is required: {error}"))
     # Raise configuration errors first, because an application may catch Unavailable and start anyway.
     mistakes = [error for error in errors if not isinstance(error, Unavailable)]
     if errors:
         raise (mistakes or errors)[0]
-
-
-def _send_check(driver: Driver, entry: Entry) -> Call:
-    """Sends a check of cost 0, which never needs cancelling. It has an ID because concurrency policies require one."""
-    options = b"ID", driver.new_id(), b"TTL", driver.settings.receipt_ttl
-    call = make_check_call([entry], options, window=driver.settings.timeout, ttl=0.0, id=None)
-    call.options = b"WITH", b"MODES"
-    call.uncertain_hint = "nothing was charged"
-    driver.send(call)
-    return call
 
 
 def _learn_mode(modes: FailureModeCache, entry: Entry, result: Result) -> None:

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 from .._calls.arguments import Entry, Key, encode_text, validate_units
 from .._calls.cancel import cancel_check
-from .._calls.checks import resend_window, send_and_wait
+from .._calls.checks import conclude_check, resend_window, send_and_wait
 from .._calls.driver import Driver
 from .._calls.settlement import SETTLED_TTL, ReceiptLifetime, Settlement, State
 from .._connection.call import Call
 from .._connection.replies import error_kind
-from .._errors import InvalidRequest
+from .._errors import InvalidRequest, Unavailable
 from .._log import log
 from .._names import counter_name, strip_tier
 from .._result import LEASE, REASON, Result
@@ -29,8 +29,18 @@ def encode_id(id: str) -> bytes:
 async def check_with_given_id(driver: Driver, call: Call, entries: list[Entry], id: bytes) -> Result:
     """Sends a CHECK with the application's ID, and raises if the ID was used before.
 
-    Like await_decision, it cancels any charges after a denial or an error.
+    Like await_decision, it cancels any charges after a denial or an error, and enforces known blocks.
     """
+    try:
+        return await _check_unused_id(driver, call, entries, id)
+    except Unavailable:
+        denial = driver.blocks.find_denial(entries)
+        if denial is None:
+            raise
+        return denial
+
+
+async def _check_unused_id(driver: Driver, call: Call, entries: list[Entry], id: bytes) -> Result:
     await _raise_if_id_used(driver, entries, id)
     driver.send(call)
     try:
@@ -40,13 +50,11 @@ async def check_with_given_id(driver: Driver, call: Call, entries: list[Entry], 
             raise _make_reuse_error(id) from None
         cancel_check(driver, call, entries, error)
         raise
-    if not result.allowed:
-        cancel_check(driver, call, entries, result)
-    elif not call.uncertain and any(row[REASON] == b"repeat" for row in result._rows):
+    if result.allowed and not call.uncertain and any(row[REASON] == b"repeat" for row in result._rows):
         # Another attempt used this ID between the lookup and the check.
         driver.backlog.add(_cancel_new_charges(driver, call, entries, id, result))
         raise _make_reuse_error(id)
-    return result
+    return conclude_check(driver, call, entries, result)
 
 
 async def _raise_if_id_used(driver: Driver, entries: Sequence[Entry], id: bytes) -> None:

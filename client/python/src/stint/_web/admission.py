@@ -3,8 +3,9 @@
 from collections.abc import Callable
 
 from .._calls.arguments import Entry
+from .._calls.blocks import Addresses
 from .._calls.cancel import cancel_check, may_be_charged
-from .._calls.checks import await_decision, make_check_call, new_request_id_options
+from .._calls.checks import await_decision, conclude_check, find_known_denial, make_check_call, new_request_id_options
 from .._calls.driver import Driver
 from .._calls.settlement import SETTLED_TTL, ReceiptLifetime, Settlement, State
 from .._connection.call import Call
@@ -81,13 +82,19 @@ Hold = Charge | PossibleLeases
 
 
 async def admit(
-    driver: Driver, entries: list[Entry], options: Command, fails_open: Callable[[StintError], bool]
+    driver: Driver,
+    entries: list[Entry],
+    options: Command,
+    addresses: Addresses,
+    fails_open: Callable[[StintError], bool],
 ) -> tuple[Result | StintError, Hold | None]:
     """Sends the middleware's check, without knowing in advance whether a policy takes a lease.
 
     A request that fails open after an error is not refunded. Otherwise the limits that can still be decided would stop
-    counting.
+    counting. A known block or ban is denied while no node decides, whatever `fails_open` returns.
     """
+    if addresses:
+        options = b"UNLESSBLOCKED", addresses[0], *options
     policies = [strip_tier(entry[0]) for entry in entries]
     if not driver.settings.request_ids and driver.lease_policies.isdisjoint(policies):
         call = make_check_call(entries, *new_request_id_options(driver))
@@ -95,7 +102,7 @@ async def admit(
         call.has_timeout = True
         driver.send(call)
         try:
-            return await await_decision(driver, call, entries), None
+            return await await_decision(driver, call, entries, addresses), None
         except InvalidRequest:  # retry with an ID, which a concurrency policy needs. Any other error will recur
             pass
         except StintError as error:
@@ -108,9 +115,11 @@ async def admit(
         driver.send(call)
         result = Result(await driver.await_reply(call))
     except StintError as error:
-        if not fails_open(error):
+        denial = find_known_denial(driver, entries, error, addresses)
+        if denial is not None or not fails_open(error):
             cancel_check(driver, call, entries, error)
-        elif may_be_charged(call, entries, error):
+            return error if denial is None else denial, None
+        if may_be_charged(call, entries, error):
             leases = PossibleLeases(tracked)
             return error, leases if leases.releases else None
         return error, None
@@ -122,7 +131,5 @@ async def admit(
         driver.seen_policies.update(policies)
     leasing = {policies[i] for i, row in enumerate(result._rows) if len(row) > LEASE}
     driver.lease_policies |= leasing
-    if not result.allowed:
-        cancel_check(driver, call, entries, result)
-        return result, None
-    return result, Charge(tracked, result, leasing) if leasing else None
+    result = conclude_check(driver, call, entries, result, addresses)
+    return result, Charge(tracked, result, leasing) if leasing and result.allowed else None

@@ -10,15 +10,18 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from .._calls.arguments import Entry, encode_text, parse_limits, validate_units
+from .._calls.blocks import Addresses
 from .._calls.driver import Driver
-from .._calls.modes import mode_cache_for
 from .._clock import clock
 from .._connection.endpoint import Command
 from .._errors import Overloaded, StintError, Unavailable, UnknownPolicy
+from .._limiter import AsyncLimiter, Limiter
 from .._log import ErrorLog
 from .._names import counter_name
 from .._result import Result
+from .address import Address
 from .admission import Hold, admit
+from .diagnosis import attribute_blocks, find_unknown_policies
 from .keys import RequestKey, make_key
 from .layers import Field, RequestCharges, drop_superseded_fields
 from .options import validate_options
@@ -57,7 +60,7 @@ class MiddlewareLayer:
 
     def __init__(
         self,
-        limiter: object,
+        limiter: Limiter | AsyncLimiter,
         *,
         policy: object = None,
         key: object = None,
@@ -75,10 +78,14 @@ class MiddlewareLayer:
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
         self._fail, self._on_error = fail, on_error
         self.refund = refund
-        self._modes_option: Command = (b"WITH", b"MODES") if fail is None else ()
+        self.check_options: Command = (b"WITH", b"MODES") if fail is None else ()
         self.shared = shared_state_for(limiter)
-        self.modes = mode_cache_for(limiter)
         self.log = ErrorLog(clock)
+        self._learner = limiter._learner
+        if fail is None:
+            if isinstance(policy, str):
+                self._learner.watched.pin(policy.encode())
+            self._learner.start()
 
     async def new_check(self, driver: Driver, request: Request) -> "RequestCheck | None":
         """Returns the request's check, or None if the request is skipped. After `begin`, `end` must be called."""
@@ -98,11 +105,16 @@ class MiddlewareLayer:
         cost = await _call_option(self._cost, request) if callable(self._cost) else self._cost
         return [(encode_text("policy", policy), make_key(policy, key, request, warnings), validate_units("cost", cost))]
 
-    def check_command_options(self, entries: list[Entry], address: bytes) -> Command:
-        for _, key, _ in entries:
-            if address and key != address:
-                return b"UNLESSBLOCKED", address, *self._modes_option
-        return self._modes_option
+    def learn_modes(self, driver: Driver, entries: list[Entry], outcome: Result | StintError) -> None:
+        """Learns the failure modes in a reply, and keeps those of the policies that functions name up to date."""
+        if self._fail is not None:
+            return
+        self._learner.resume(driver.pid)
+        if isinstance(outcome, Result):
+            self._learner.modes.learn_modes(entries, outcome)
+        if not isinstance(self._policy, str) and isinstance(outcome, Result | Unavailable):
+            for policy, _, _ in entries:
+                self._learner.watched.add(policy)
 
     def fails_open(self, error: StintError, entries: list[Entry]) -> bool:
         """Whether a request is allowed despite `error`. Bad input or a wrong password must never disable the limit."""
@@ -110,7 +122,7 @@ class MiddlewareLayer:
             return False
         if self._fail is not None:
             return self._fail == "open"
-        return not isinstance(error, Overloaded) and not self.modes.fails_closed(entries)
+        return not isinstance(error, Overloaded) and not self._learner.modes.fails_closed(entries)
 
     async def report_error(self, error: StintError, request: Request, effect: str) -> None:
         self.log.write(error, effect)
@@ -140,7 +152,12 @@ class RequestCheck:
         warnings.warn_if_address_is_suspect(self.request)
         if self.request.method == "OPTIONS":
             warnings.warn_if_preflight(self.request)
-        self.result = await self._check_limits()
+        try:
+            entries = await self.layer.resolve_limits(self.request)
+        except StintError as error:
+            self.result = await self._apply_failure_mode(error, self.layer.fails_open(error, []))
+        else:
+            self.result = await self._check_limits(entries)
 
     def response_headers(self, present: Iterable[Field] = ()) -> list[Field]:
         """Returns the headers to add to the application's response, which already has the headers in `present`."""
@@ -200,32 +217,53 @@ class RequestCheck:
             self._record.forget_leases(self.layer.shared, self._charged, self._driver.lease_policies)
         return hold
 
-    async def _check_limits(self) -> Result:
-        layer, request, shared = self.layer, self.request, self.layer.shared
-        entries: list[Entry] = []
-        outcome: Result | StintError
-        try:
-            entries = await layer.resolve_limits(request)
-        except StintError as error:
-            outcome = error
-        else:
-            due = self._record.subtract_charges(shared, entries)
-            may_refund = layer.refund is not None or self._record.refundable is not None
-            checked_at = clock() if may_refund else 0.0
-            if not due:
-                if may_refund:
-                    self._record_refundable(entries, due, UNLIMITED, checked_at)
-                return UNLIMITED
-            options = layer.check_command_options(due, request._client.text)
-            outcome, self.hold = await admit(self._driver, due, options, lambda error: layer.fails_open(error, entries))
-            if isinstance(outcome, Result):
-                layer.modes.learn_modes(due, outcome)
-                self._charged = self._record.record_charges(shared, due, outcome)
-                if may_refund and outcome.allowed:
-                    self._record_refundable(entries, due, outcome, checked_at)
-                return outcome
-        passes = layer.fails_open(outcome, entries)
-        await layer.report_error(outcome, request, "requests pass unlimited" if passes else "requests get 503")
+    async def _check_limits(self, entries: list[Entry], is_recheck: bool = False) -> Result:
+        layer, driver, shared = self.layer, self._driver, self.layer.shared
+        due = self._record.subtract_charges(shared, entries)
+        may_refund = layer.refund is not None or self._record.refundable is not None
+        checked_at = clock() if may_refund else 0.0
+        if not due:
+            if may_refund:
+                self._record_refundable(entries, due, UNLIMITED, checked_at)
+            return UNLIMITED
+
+        def fails_open(error: StintError) -> bool:
+            return not isinstance(error, UnknownPolicy) and layer.fails_open(error, entries)
+
+        addresses = _list_blockable_addresses(due, self.request._client)
+        outcome, self.hold = await admit(driver, due, layer.check_options, addresses, fails_open)
+        layer.learn_modes(driver, due, outcome)
+        if isinstance(outcome, Result):
+            self._charged = self._record.record_charges(shared, due, outcome)
+            if may_refund and outcome.allowed:
+                self._record_refundable(entries, due, outcome, checked_at)
+            if addresses and not outcome.allowed:
+                await attribute_blocks(driver, due, outcome, addresses)
+            return outcome
+        if isinstance(outcome, UnknownPolicy):
+            return await self._check_known_limits(entries, due, outcome, is_recheck)
+        return await self._apply_failure_mode(outcome, fails_open(outcome))
+
+    async def _check_known_limits(
+        self, entries: list[Entry], due: list[Entry], error: UnknownPolicy, is_recheck: bool
+    ) -> Result:
+        """Enforces the other limits after `error`, so that one misspelled policy does not lift them all."""
+        unknown = {policy for policy, _, _ in due}
+        if len(unknown) > 1:
+            unknown = await find_unknown_policies(self._driver, due)
+        if not unknown:  # the policy was created just now, or its probe has failed
+            if is_recheck:  # passing would lift the limits that do exist
+                return await self._apply_failure_mode(error, passes=False)
+            return await self._check_limits(entries, is_recheck=True)
+        known = [entry for entry in entries if entry[0] not in unknown]
+        passes = self.layer.fails_open(error, [entry for entry in due if entry[0] in unknown])
+        if not passes or not known:
+            return await self._apply_failure_mode(error, passes)
+        await self.layer.report_error(error, self.request, "requests are checked only against their other limits")
+        return await self._check_limits(known, is_recheck)
+
+    async def _apply_failure_mode(self, error: StintError, passes: bool) -> Result:
+        await self.layer.report_error(error, self.request, "requests pass unlimited" if passes else "requests get 503")
         return UNLIMITED if passes else UNAVAILABLE
 
     def _record_refundable(self, entries: list[Entry], due: list[Entry], result: Result, checked_at: float) -> None:
@@ -240,6 +278,14 @@ class RequestCheck:
 async def _call_option(option: Any, argument: Request | int) -> Any:
     value = option(argument)
     return await value if hasattr(value, "__await__") else value
+
+
+def _list_blockable_addresses(entries: list[Entry], client: Address) -> Addresses:
+    """Returns no address if it is the key of every limit, because the check then needs no UNLESSBLOCKED."""
+    for _, key, _ in entries:
+        if client.text and key != client.text:
+            return (client.text, client.key.encode()) if client.key.endswith("/64") else (client.text,)
+    return ()
 
 
 def _merge_duplicates(entries: list[Entry]) -> list[Entry]:
