@@ -255,7 +255,7 @@ test("the function gets the status that an outer layer has put in place of the h
   const seen = [];
   const options = { limiter, policy: "api", refund: (status) => seen.push(status) && isServerError(status) };
   const rejectPassword = () => Promise.reject(new Error("wrong password"));
-  const withHandler = express().use(express().use(rateLimit(options), rejectPassword), (error, req, res, next) => res.sendStatus(401));
+  const withHandler = express().use(express().use(rateLimit(options), rejectPassword), (error, req, res, next) => (res.headersSent ? next(error) : res.sendStatus(401)));
   const replaceStatus = (req, res, next) => {
     res.writeHead = res.writeHead.bind(res, 401, "Unauthorized");
     next();

@@ -40,6 +40,8 @@ const RULES: [kind: ErrorKind, pattern: RegExp, message?: string][] = [
   ["too_old", /^ERR unknown command/, "the server does not know the command: it is not stint, or is too old and needs an upgrade"],
 ];
 
+const SOME_KEYS = "only some keys are affected";
+
 export interface ErrorReply {
   kind: ErrorKind;
   message: string;
@@ -54,7 +56,7 @@ const replies = new WeakMap<object, ErrorReply>();
 export function decodeErrorReply(text: string): ErrorReply {
   for (const [kind, pattern, message = text] of RULES) {
     const match = pattern.exec(text);
-    if (match) return { kind, message, someKeys: text.includes("only some keys are affected"), policy: match.groups?.policy };
+    if (match) return { kind, message, someKeys: text.includes(SOME_KEYS), policy: match.groups?.policy };
   }
   return { kind: "invalid", message: text };
 }
@@ -74,7 +76,8 @@ export function decodeFallback(reply: unknown): { outage: ErrorReply; answer: un
  * which the rest of the text then stands for.
  */
 export function identifyShard({ message }: ErrorReply): string {
-  return /\bshard \d+/.exec(message)?.[0] ?? message.replace(/\d+/g, "");
+  const reason = message.slice(message.indexOf(SOME_KEYS));
+  return /\bshard \d+/.exec(reason)?.[0] ?? reason.replace(/\d+/g, "");
 }
 
 /** Reports whether this node cannot decide now, although another node or a later attempt may. */
