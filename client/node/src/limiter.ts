@@ -7,6 +7,7 @@ import { ModeLearner } from "./calls/learner.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./calls/plans.js";
 import { type MakeCheck, PolicyCache } from "./calls/policies.js";
 import { PollBudget } from "./calls/polling.js";
+import { Refunds } from "./calls/refunds.js";
 import { SETTLED_MS } from "./calls/settlement.js";
 import { Waiters } from "./calls/waiters.js";
 import { Call } from "./connection/call.js";
@@ -110,6 +111,7 @@ export class Limiter {
   readonly #waiters: Waiters;
   readonly #slotWaiters: SlotWaiters;
   readonly #backlog: Backlog;
+  readonly #refunds: Refunds;
   readonly #accounts: OpenAccounts;
   readonly #policies = new PolicyCache();
   readonly #blocks = new BlockCache();
@@ -137,6 +139,7 @@ export class Limiter {
     const queueParts = { transport: this.#transport, budget: new PollBudget(), blocks: this.#blocks };
     this.#waiters = new Waiters(queueParts, this.#backlog, this.#makeCheck);
     this.#slotWaiters = new SlotWaiters(queueParts, this.#backlog);
+    this.#refunds = new Refunds(this.#backlog);
     this.#accounts = new OpenAccounts(this.#backlog, this.#log);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
@@ -353,7 +356,15 @@ export class Limiter {
 
   /** @internal The limiter's components that middleware uses. */
   get parts() {
-    return { policies: this.#policies, learner: this.#learner, blocks: this.#blocks, transport: this.#transport, backlog: this.#backlog, makeCheck: this.#makeCheck };
+    return {
+      policies: this.#policies,
+      learner: this.#learner,
+      blocks: this.#blocks,
+      transport: this.#transport,
+      backlog: this.#backlog,
+      refunds: this.#refunds,
+      makeCheck: this.#makeCheck,
+    };
   }
 
   /** Sends the check. After a denial or an error, cancels any charges in the background. */

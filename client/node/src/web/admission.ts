@@ -3,7 +3,7 @@ import type { BlockCache } from "../calls/blocks.js";
 import { cancelCheck, mayBeCharged } from "../calls/cancel.js";
 import type { ModeLearner } from "../calls/learner.js";
 import { type MakeCheck, makeProbe, type PolicyCache } from "../calls/policies.js";
-import { Refunds } from "../calls/refunds.js";
+import type { Refunds } from "../calls/refunds.js";
 import { receiptLifetime, Settlement } from "../calls/settlement.js";
 import type { Call } from "../connection/call.js";
 import { findReply } from "../connection/replies.js";
@@ -55,8 +55,8 @@ export class Admitter {
   readonly #makeCheck: MakeCheck;
 
   constructor(limiter: Limiter) {
-    const { policies, learner, blocks, transport, backlog, makeCheck } = limiter.parts;
-    this.refunds = new Refunds(backlog);
+    const { policies, learner, blocks, transport, backlog, refunds, makeCheck } = limiter.parts;
+    this.refunds = refunds;
     this.learner = learner;
     this.#policies = policies;
     this.#blocks = blocks;
