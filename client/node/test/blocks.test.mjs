@@ -106,6 +106,15 @@ for (const [name, reply, afterExpiry] of [["no leader", DOWN, Unavailable], ["fu
   });
 }
 
+test("a block outranks another limit's failure mode closed", async (t) => {
+  const node = await startNode(t, () => blocked(500));
+  const { limiter } = setUp(t, [node]);
+  await limiter.limit("api", "k");
+  node.reply = () => [503, [], "{}", 1000, [["api", 1, 20, 0, 0, 0, "open"], ["login", 0, 5, 0, 1000, 1000, "closed"]]];
+  const { status, reason, retryAfterMs } = await limiter.limit([{ policy: "api", key: "k" }, { policy: "login", key: "k" }]);
+  assert.deepEqual([status, reason, retryAfterMs], [429, "blocked", 500]);
+});
+
 test("the cache is bounded, and a blocked network evicts no key", async () => {
   const { BlockCache } = await import(new URL("calls/blocks.js", import.meta.resolve("stint")));
   const { parseCheck } = await import(new URL("result.js", import.meta.resolve("stint")));

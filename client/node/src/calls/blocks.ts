@@ -83,7 +83,11 @@ export class BlockCache {
     const isUndecided = (i: number) => !result || isFailureModeReason(result.limits[i]!.reason);
     const entries = limits.map(({ policy, key }, i) => (isUndecided(i) ? this.#findForCaller(policy, key, address) : undefined));
     if (!entries.some(Boolean)) return undefined;
-    const rows = entries.map((entry, i) => (entry ? makeCurrentRow(entry) : (result?.limits[i] ?? makeUndecidedRow(limits[i]!.policy))));
+    const rows = entries.map((entry, i) => {
+      if (entry) return makeCurrentRow(entry);
+      const row = result?.limits[i];
+      return row?.allowed ? row : makeUndecidedRow(limits[i]!.policy);
+    });
     return makeBlockedResult(rows);
   }
 
