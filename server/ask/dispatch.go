@@ -3,6 +3,7 @@ package ask
 import (
 	"bytes"
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -142,6 +143,11 @@ func (d dispatcher) completePartialReplies() store.Outcome {
 func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) store.Outcome {
 	a, b := d.asker, d.batch
 	a.releaseLocalLeases(&b.Requests[i])
+	// Clients tell the outages of shards apart by the reason, and b.Why may be that of another request's shard.
+	why, hasOwnReason := strings.CutPrefix(line, command.ErrDown(""))
+	if !hasOwnReason {
+		why = b.Why
+	}
 	f := newFallback(a, &b.Requests[i], b.callerFailureModes(i), check.NotApplied)
 	defer f.free()
 	switch {
@@ -158,7 +164,7 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	// get it too. CHECK, HTTP and Envoy requests are exempt. Their callers may fail open on an error, so passing
 	// the error on would leave the later requests unlimited.
 	answerable := outcome != store.NotApplied || b.isFromCheck(i) || b.isQuery()
-	if answerable && a.Exclusion() == "" && d.writeFallback(f) {
+	if answerable && a.Exclusion() == "" && d.writeFallback(f, why) {
 		a.outages().countFallback(f.decidingFailureMode())
 		return outcome
 	}
@@ -167,22 +173,22 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	a.outages().countFallback(failed)
 	switch {
 	case b.isQuery(), b.Unrelated && b.Reason().Cause == store.CauseSomeKeys: // HTTP, Envoy and sidecar batches are never resent as a whole, so only this request fails
-		d.writeError(i, command.ErrDown(b.Why))
+		d.writeError(i, command.ErrDown(why))
 		return outcome
 	case b.Applied:
-		d.writeError(i, command.ErrIndeterminate(b.Why))
+		d.writeError(i, command.ErrIndeterminate(why))
 		return store.Unknown
 	}
-	d.writeError(i, command.ErrDown(b.Why))
+	d.writeError(i, command.ErrDown(why))
 	return store.NotApplied
 }
 
 // writeFallback appends f's reply to the batch. If f's verdict is Fail, it appends nothing and returns false.
-func (d dispatcher) writeFallback(f *fallback) bool {
+func (d dispatcher) writeFallback(f *fallback, why string) bool {
 	b := d.batch
 	w := resp.Writer{B: b.Out}
 	if b.Fallback {
-		check.WriteFallbackMark(&w, command.ErrDown(b.Why))
+		check.WriteFallbackMark(&w, command.ErrDown(why))
 	}
 	out, verdict := f.appendReply(w.B)
 	if verdict == check.Fail {

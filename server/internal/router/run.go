@@ -100,6 +100,7 @@ func (c *batchRunner) free() {
 func (c *batchRunner) run(b *store.Batch) {
 	var counts [store.Unknown + 1]int
 	w, n := resp.Writer{B: b.Out}, 0
+	reasonsDiffer := false
 	for n < len(b.Requests) && len(w.B)-len(b.Out) < store.ReplyBytes {
 		c.timeoutStart, c.timeoutResetsLeft = time.Now(), maxTimeoutResets
 		for _, r := range c.runNextRequestGroup(b, n) {
@@ -114,6 +115,8 @@ func (c *batchRunner) run(b *store.Batch) {
 			}
 			counts[r.outcome]++
 			if r.outcome != store.Decided {
+				isOtherReason := b.Why != "" && b.Why != r.reason.String()
+				reasonsDiffer = reasonsDiffer || isOtherReason
 				b.SetReason(r.reason)
 			}
 		}
@@ -123,6 +126,8 @@ func (c *batchRunner) run(b *store.Batch) {
 	goesOn := (b.Continued || n < len(b.Requests)) && b.Reason().Cause == store.CauseSomeKeys
 	b.Requests = b.Requests[:n]
 	switch {
+	case reasonsDiffer && b.Reason().Cause == store.CauseSomeKeys: // each request keeps the reason of its own shard
+		b.Outcome, b.Out = store.Decided, w.B
 	case counts[store.NotApplied] == n && !goesOn:
 		b.Outcome = store.NotApplied
 	case counts[store.Unknown] == n:

@@ -3,6 +3,8 @@ package router
 import (
 	"cmp"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
@@ -71,10 +73,20 @@ func (c *batchRunner) sendShardBatches(m *store.ShardMap, f sendOptions) []*shar
 		p.moved = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseMoved
 		p.behind = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseBehind
 		if p.behind || (p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others)) {
-			p.SetReason(store.CauseSomeKeys.Reason(p.Why))
+			p.SetReason(store.CauseSomeKeys.Reason(p.whyWithShard()))
 		}
 	}
 	return parts
+}
+
+// whyWithShard returns the reason of a failed batch, which begins with the shard's number. Clients keep an outage for
+// each number, so that one lost shard does not end their retries during another's failover.
+func (p *shardBatch) whyWithShard() string {
+	name := "shard " + strconv.Itoa(p.shard)
+	if strings.HasPrefix(p.Why, name+" ") || strings.HasPrefix(p.Why, name+":") {
+		return p.Why
+	}
+	return name + ": " + p.Why
 }
 
 // hasFailed reports whether the batch was left undecided for a reason other than a moved slot.

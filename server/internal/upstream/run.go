@@ -119,7 +119,7 @@ func (s *Store) decideOrQueueRequest(w *batchScratch, b *store.Batch, i, start i
 func (s *Store) mergeUpstreamReplies(w *batchScratch, b *store.Batch, start int, continued bool) {
 	w.local, b.Out = append(w.local[:0], b.Out[start:]...), b.Out[:start]
 	var outcomes [store.Unknown + 1]int
-	done := 0
+	done, reasonsDiffer := 0, false
 	for _, f := range w.forwarded {
 		b.Out, done = append(b.Out, w.local[done:f.at]...), f.at
 		outcome, reason := s.classifyOutcome(f, b)
@@ -137,6 +137,8 @@ func (s *Store) mergeUpstreamReplies(w *batchScratch, b *store.Batch, start int,
 				s.failed(b.Requests[f.request].Cmd, reply)
 			}
 		} else {
+			isOtherReason := b.Why != "" && b.Why != reason.String()
+			reasonsDiffer = reasonsDiffer || isOtherReason
 			b.SetReason(reason)
 			if outcome == store.NotApplied {
 				b.Out = appendError(b.Out, command.ErrDown(b.Why))
@@ -147,8 +149,11 @@ func (s *Store) mergeUpstreamReplies(w *batchScratch, b *store.Batch, start int,
 	}
 	b.Out = append(b.Out, w.local[done:]...)
 	s.forwarded.Add(int64(outcomes[store.Decided]))
-	if outcomes[store.NotApplied] == len(b.Requests) && continued && w.forwarded[len(w.forwarded)-1].hitUnavailableShard() {
-		return // keep b.Outcome: NotApplied would fail the rest of the pipeline, even keys on healthy shards
+	// Keep b.Outcome if only shards are down. NotApplied would fail the rest of the pipeline, even keys on healthy
+	// shards, and would give every request the reason of one shard.
+	keepsReplies := reasonsDiffer || (continued && outcomes[store.NotApplied] == len(b.Requests))
+	if keepsReplies && w.forwarded[len(w.forwarded)-1].hitUnavailableShard() {
+		return
 	}
 	for _, all := range [...]store.Outcome{store.NotApplied, store.Unknown} {
 		if outcomes[all] == len(b.Requests) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
@@ -61,6 +62,44 @@ func TestChecksBehindThoseOfALostShardAreAnswered(t *testing.T) {
 					}
 				}
 			}
+		}
+	})
+}
+
+// Clients keep an outage for each shard that an error names, so an error must never name another request's shard.
+func TestEachErrorOfAPipelineNamesItsOwnShard(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		f := b.newFronts("error")
+		s := b.startShards([]int{1, 3, 1}, f.serve)
+		first, survivor := s.shard(1).nodes[0], s.shard(2).nodes[0]
+		first.Must("POLICY", "SET", "error", "sliding-log", "1", "1h")
+		s.finish(first, rebalance)
+		shards := []int{2, 3, 2}
+		var checks [][]string
+		for _, id := range shards {
+			checks = append(checks, []string{"CHECK", "error", s.tagOn(first, id), "1"})
+		}
+		sidecar := f.sidecar(first)
+		for _, n := range slices.Concat(s.shard(2).nodes[1:], s.shard(3).nodes) {
+			n.Kill()
+		}
+		for range 20 { // from the first lost replies until both shards are known to be down
+			for _, n := range []*node{first, survivor, sidecar} {
+				w := s.connect(n)
+				replies, _, err := exchange(w, patience, checks...)
+				w.Close()
+				if len(replies) != len(checks) {
+					t.Fatalf("%s: only %d replies: %v", n.Name, len(replies), err)
+				}
+				for i, reply := range replies {
+					_, shard, isPartial := strings.Cut(fmt.Sprint(reply), "only some keys are affected: ")
+					timedOut := n == sidecar && !isPartial // a sidecar may stop waiting before its upstream does
+					if !timedOut && !strings.HasPrefix(shard, fmt.Sprint("shard ", shards[i])) {
+						t.Fatalf("%s: a key of shard %d got %v", n.Name, shards[i], reply)
+					}
+				}
+			}
+			time.Sleep(500 * time.Millisecond) // virtual
 		}
 	})
 }
