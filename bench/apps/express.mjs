@@ -6,9 +6,9 @@ const url = `redis://${address}`;
 const app = express();
 
 if (variant === "stint") {
-  const { Limiter, header } = await import("stint");
+  const { Limiter, plainHeader } = await import("stint");
   const { rateLimit } = await import("stint/express");
-  app.use(rateLimit({ limiter: new Limiter(url), policy: "api", key: header("X-Api-Key") }));
+  app.use(rateLimit({ limiter: new Limiter(url), policy: "api", key: plainHeader("X-Api-Key") }));
 } else {
   const { Redis } = await import("ioredis");
   const { rateLimit } = await import("express-rate-limit");

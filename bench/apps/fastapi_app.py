@@ -17,7 +17,7 @@ url = f"redis://{address}"
 app = FastAPI()
 
 if variant == "stint":
-    app.add_middleware(RateLimitMiddleware, limiter=stint.AsyncLimiter(url), policy="api", key=stint.header("X-Api-Key"))
+    app.add_middleware(RateLimitMiddleware, limiter=stint.AsyncLimiter(url), policy="api", key=stint.plain_header("X-Api-Key"))
 else:
     app.state.limiter = slowapi.Limiter(lambda request: request.headers["x-api-key"], default_limits=["10000/hour"], storage_uri=url, headers_enabled=True)
     app.add_middleware(SlowAPIASGIMiddleware)

@@ -6,9 +6,9 @@ const url = `redis://${address}`;
 const app = Fastify();
 
 if (variant === "stint") {
-  const { Limiter, header } = await import("stint");
+  const { Limiter, plainHeader } = await import("stint");
   const { rateLimit } = await import("stint/fastify");
-  await app.register(rateLimit, { limiter: new Limiter(url), policy: "api", key: header("X-Api-Key") });
+  await app.register(rateLimit, { limiter: new Limiter(url), policy: "api", key: plainHeader("X-Api-Key") });
 } else {
   const { Redis } = await import("ioredis");
   const keyGenerator = (request) => request.headers["x-api-key"];

@@ -16,7 +16,7 @@ url = f"redis://{address}"
 app = Flask(__name__)
 
 if variant == "stint":
-    RateLimit(app, limiter=stint.Limiter(url), policy="api", key=stint.header("X-Api-Key"))
+    RateLimit(app, limiter=stint.Limiter(url), policy="api", key=stint.plain_header("X-Api-Key"))
 else:
     flask_limiter.Limiter(lambda: request.headers["X-Api-Key"], app=app, default_limits=["10000/hour"], storage_uri=url, headers_enabled=True)
 

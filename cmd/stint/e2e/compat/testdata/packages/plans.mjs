@@ -62,11 +62,11 @@ async function checkReservations() {
 }
 
 async function checkMiddleware() {
-  const limit = rateLimit({ limiter, policy: () => "web@pro", key: header("X-Api-Key") });
+  const limit = rateLimit({ limiter, policy: () => "web@pro", key: header("X-User") });
   const server = createServer((req, res) => limit(req, res, () => res.end())).listen(0, "127.0.0.1");
   await once(server, "listening");
   async function get(key) {
-    const response = await fetch(`http://127.0.0.1:${server.address().port}/`, { headers: { "X-Api-Key": key } });
+    const response = await fetch(`http://127.0.0.1:${server.address().port}/`, { headers: { "X-User": key } });
     await response.text();
     return response.status;
   }

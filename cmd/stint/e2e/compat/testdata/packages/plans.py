@@ -76,10 +76,10 @@ async def check_async_stream():
 def check_flask(limiter):
     app = flask.Flask(__name__)
     app.add_url_rule("/", "hello", lambda: "hello")
-    stint.flask.RateLimit(app, limiter=limiter, policy=lambda request: "web@pro", key=stint.header("X-Api-Key"))
+    stint.flask.RateLimit(app, limiter=limiter, policy=lambda request: "web@pro", key=stint.header("X-User"))
 
     def get(key):
-        return app.test_client().get("/", headers={"X-Api-Key": key}, environ_base={"REMOTE_ADDR": "192.0.2.1"}).status_code
+        return app.test_client().get("/", headers={"X-User": key}, environ_base={"REMOTE_ADDR": "192.0.2.1"}).status_code
 
     equal([get(key) for key in "aaab"], [200, 200, 429, 200])
     limiter.block("web", "192.0.2.0/24")
