@@ -68,6 +68,7 @@ def build(spec, limiter):
 
     app.add_exception_handler(stint.Denied, lambda _, error: Response(error.result.body, error.result.status, error.result.headers))
     app.add_exception_handler(stint.InvalidRequest, lambda _, error: Response(str(error), 409))
+    outer.middleware_stack = outer.build_middleware_stack()  # as the lifespan's startup does, which this app does not get
     return outer
 
 

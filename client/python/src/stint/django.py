@@ -7,6 +7,7 @@ application's functions can use `request.user` and the ORM.
 # mypy: disable-error-code="import-not-found, import-untyped"
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import weakref
@@ -109,6 +110,11 @@ class _ViewLimit:
         self._cached: tuple[object, _Layer] | None = None  # a value of STINT, which tests override, and its layer
         # The requests that are inside the decorator, by the ID of META, which survives REST framework's wrapping.
         self._running: set[int] = set()
+        # Make the layer now, so that its policy's failure mode is known at its first request. That request reports a
+        # wrong setting.
+        if settings.configured:
+            with contextlib.suppress(ImproperlyConfigured):
+                self._get_layer()
 
     def decorate(self, view: _View) -> _View:
         validate_view(view, "use method_decorator on its methods")
