@@ -87,7 +87,8 @@ func TestFailOrElseThePolicyDecidesInAnOutage(t *testing.T) {
 }
 
 func TestAnIdleMiddlewareLearnsAnEdit(t *testing.T) {
-	overLink(t, func(t *testing.T, u *site, l *link, limits *client.Client) {
+	overLink(t, func(t *testing.T, u *site, l *link, _ *client.Client) {
+		limits := newClient(t, client.Options{Dial: l.dial, Mode: client.Policy})
 		h := New(limits, "p", sameKey)(respond(http.StatusOK))
 		time.Sleep(time.Second)
 		u.do("POLICY|SET|p|1|1/h|FAIL|closed")
@@ -127,7 +128,8 @@ func TestAClosedClientGives503(t *testing.T) {
 }
 
 func TestAnUnknownPolicyLiftsNoOtherLimit(t *testing.T) {
-	overLink(t, func(t *testing.T, u *site, _ *link, limits *client.Client) {
+	overLink(t, func(t *testing.T, u *site, l *link, _ *client.Client) {
+		limits := newClient(t, client.Options{Dial: l.dial, Mode: client.Policy})
 		u.do("POLICY|SET|slots|concurrency|1|1m")
 		var observed error
 		observe := Observe(func(_ *http.Request, _ *Decision, err error) { observed = err })
