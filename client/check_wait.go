@@ -181,6 +181,6 @@ func (c *Client) sleep(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-closing:
-		return errClosed
+		return errCheckAfterClose
 	}
 }

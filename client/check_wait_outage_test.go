@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -108,7 +109,8 @@ func TestCloseEndsAWait(t *testing.T) {
 			began := time.Now()
 			time.AfterFunc(time.Second, func() { _ = c.Close() })
 			for range 2 {
-				if r, err := waitForLimit(t.Context(), c, "k", 0); r.Allowed || err == nil || time.Since(began) != time.Second {
+				r, err := waitForLimit(t.Context(), c, "k", 0)
+				if r.Allowed || err != errCheckAfterClose || time.Since(began) != time.Second {
 					t.Errorf("%s: got %+v, %v after %v", name, r, err, time.Since(began))
 				}
 			}
@@ -156,6 +158,12 @@ func TestShortWaitsInALongOutageDoNotFillTheSettlementQueue(t *testing.T) {
 }
 
 func TestWaitersOnAThousandKeysStayWithinTheBudget(t *testing.T) {
+	// go-redis keeps the timers of waits for a connection in a sync.Pool, and a timer must not leave its bubble.
+	dropPooledTimers := func() {
+		runtime.GC()
+		runtime.GC()
+	}
+	defer dropPooledTimers()
 	for name, x := range map[string]struct {
 		call   string
 		server func([]string) any
@@ -165,6 +173,7 @@ func TestWaitersOnAThousandKeysStayWithinTheBudget(t *testing.T) {
 		"turns in a failover":       {"Wait", always(lostShard)},
 		"turns under the mode open": {"Wait", failOpen},
 	} {
+		dropPooledTimers()
 		bubble(t, Options{Retry: 5 * time.Second}, x.server, func(t *testing.T, f *fake, c *Client) {
 			watchLosses(t)
 			var callers sync.WaitGroup

@@ -134,7 +134,11 @@ func (r *slotRequest) checkFirst(ctx context.Context) (*slotCheck, error) {
 
 // sleepThroughPause waits until the pause after a streak has ended, or the caller's wait.
 func (r *slotRequest) sleepThroughPause(ctx context.Context) error {
-	return r.client.sleep(ctx, min(r.client.streaks.pauseLeft(r.name), time.Until(r.deadline)))
+	err := r.client.sleep(ctx, min(r.client.streaks.pauseLeft(r.name), time.Until(r.deadline)))
+	if err == errCheckAfterClose {
+		return errClosed
+	}
+	return err
 }
 
 // keepsWaitingAfter reports whether err is a denial or an outage that may be over before the caller's deadline.

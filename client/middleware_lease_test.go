@@ -139,7 +139,7 @@ func TestEveryNodeGetsTheReleaseOfALocalLease(t *testing.T) {
 	}
 	for _, firstAllows := range []int{0, 1} {
 		answers := []func([]string) any{answer(firstAllows), answer(1), answer(1)}
-		bubbleWithNodes(t, Options{Mode: Open, Retry: 5 * time.Second, Failures: 1}, answers, func(t *testing.T, nodes []*fake, c *Client) {
+		bubbleWithNodes(t, Options{Mode: Open, Retry: time.Millisecond, Failures: 1}, answers, func(t *testing.T, nodes []*fake, c *Client) {
 			all, _, release, err := c.admit(t.Context(), []admit.Limit{{Policy: "p@pro", Key: "k", Running: true}})
 			if err != nil || all.Allowed != (firstAllows == 1) || all.Lease != "" {
 				t.Fatalf("got %+v, %v", all, err)

@@ -171,6 +171,9 @@ func (r *Reservation) runCheck(ctx context.Context, requests []Request) (o outco
 		results = c.decideCheck(ctx, c.retryWindow(requests[0].q.ttl), command, requests)
 	}
 	r.Result, r.Each, o = results.all, results.each, results.outcome
+	if r.Allowed && slices.ContainsFunc(r.Each, func(row Result) bool { return row.Reason == "repeat" }) {
+		r.Reason = "repeat" // the tightest limit may be a concurrency limit, which reports no repeat
+	}
 	switch {
 	case results.err != nil || o.err != nil:
 	case command == "LIMIT":

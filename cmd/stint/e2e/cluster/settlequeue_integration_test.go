@@ -84,7 +84,7 @@ func TestTheGoClientBillsExactlyThroughOutages(t *testing.T) {
 					}
 					apps = append(apps, &billedApp{reserver: newReserver(t, cl, o, nodes...), key: key})
 				}
-				addApp("short", goclient.Options{Timeout: 50 * time.Millisecond}, g...) // the default can outlast a failover
+				addApp("short", goclient.Options{Timeout: 50 * time.Millisecond, Retry: -1}, g...) // the defaults can outlast a failover
 				for _, mode := range []goclient.Mode{goclient.Error, goclient.Closed, goclient.Open, goclient.Local, goclient.Policy} {
 					addApp(mode.String(), goclient.Options{Mode: mode}, g...)
 				}
