@@ -60,8 +60,8 @@ def use_nethttp(retry: str) -> Builder:
 ROWS = {
     "fastify": Row("Fastify", "@fastify/rate-limit", use_script("fastify.mjs"), ["Node.js", *FASTIFY], LEGACY_HEADERS, warm_up=3),
     "express": Row("Express", "express-rate-limit", use_script("express.mjs"), ["Node.js", *EXPRESS], warm_up=4),
-    "nethttp": Row("net/http, without `Retry`", "redis_rate", use_nethttp("0s"), [REDIS_RATE], policy=TOKEN_BUCKET),
-    "nethttp-retry": Row("net/http, with `Retry`", "redis_rate", use_nethttp("5s"), [REDIS_RATE], policy=TOKEN_BUCKET),
+    "nethttp": Row("net/http", "redis_rate", use_nethttp("0s"), [REDIS_RATE], policy=TOKEN_BUCKET),
+    "nethttp-once": Row("net/http, with a negative `Retry`", "redis_rate", use_nethttp("-1s"), [REDIS_RATE], policy=TOKEN_BUCKET),
     "fastapi": Row("FastAPI", "slowapi", use_script("fastapi_app.py"), ["Python", *FASTAPI], LEGACY_HEADERS),
     "flask": Row("Flask", "Flask-Limiter", use_script("flask_app.py"), ["Python", *FLASK], LEGACY_HEADERS),
 }

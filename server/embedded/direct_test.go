@@ -25,7 +25,7 @@ func compareDirectCalls(t *testing.T, calls int) {
 	ctx := t.Context()
 	transcript := func(direct bool) (lines []string) {
 		s := start(t, Config{DebugClock: new(int64(1e18))})
-		r, o := redisOf(t, s), client.Options{Dial: s.Dial}
+		r, o := redisOf(t, s), client.Options{Dial: s.Dial, Retry: -1} // without IDs, as in a direct call
 		if direct {
 			o = client.Options{Direct: s}
 		}
@@ -34,6 +34,7 @@ func compareDirectCalls(t *testing.T, calls int) {
 		do(t, r, "POLICY", "SET", "billed", "calendar-window", 50, "month", "HISTORY", 2)
 		do(t, r, "OVERRIDE", "SET", "api", "k1", "BLOCK")
 		c, rng := clientOf(t, o), rand.New(rand.NewPCG(1, 2))
+		do(t, r, "CONFIG", "RESETSTAT") // a direct client begins with a check of its own
 		options := []client.Option{client.Cost(0), client.Cost(3), client.Cost(99), client.Cost(-1), client.Cost(1 << 53), client.Peek(), client.Force(), client.AtMost(), client.Fixed(), client.Log()}
 		options = append(options, client.ID("r1"), client.ID("r2"), client.TTL(time.Hour), client.MaxWait(0), client.MaxWait(time.Minute))
 		policies := []string{"api", "api@pro", "api@gold", "try", "billed", "leaky-bucket:3:1/s", "fixed-window:2:1m", "token-bucket:0:1", "@rule", "none", ""}
@@ -105,7 +106,7 @@ func TestADirectClientThatCannotCall(t *testing.T) {
 		t.Errorf("an ended context: %v", err)
 	}
 	c.Close()
-	if _, err := c.Throttle(t.Context(), "k", 1, "1"); !errors.Is(err, client.ErrUnavailable) {
+	if _, err := c.Throttle(t.Context(), "k", 1, "1"); !strings.Contains(fmt.Sprint(err), "after Close") {
 		t.Errorf("after Close: %v", err)
 	}
 	for _, o := range []client.Options{{Direct: s, Dial: s.Dial}, {Direct: s, Password: "x"}, {Direct: (*Server)(nil)}} {

@@ -91,6 +91,30 @@ func TestThreeNodesSurviveTheLossOfOne(t *testing.T) {
 	})
 }
 
+func TestOnlyADirectClientOfAClusterRetries(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		configs := threeNodes(t, sim)
+		node := start(t, configs[0])
+		decided := make(chan error)
+		go func() {
+			_, err := clientOf(t, client.Options{Direct: node}).Limit(t.Context(), "token-bucket:5:1/s", "k")
+			decided <- err
+		}()
+		time.Sleep(time.Second)
+		start(t, configs[1])
+		start(t, configs[2])
+		if err := <-decided; err != nil {
+			t.Errorf("a check before the election: %v", err)
+		}
+
+		single := clientOf(t, client.Options{Direct: start(t, Config{Durability: DurabilityNone})})
+		_, each, err := single.LimitAll(t.Context(), client.For("concurrency:1:1m", "k"))
+		if err == nil { // LimitAll takes a lease only under an ID
+			t.Errorf("a check of a single server has an ID: %+v", each)
+		}
+	})
+}
+
 func TestANodeWithoutAQuorum(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		configs := threeNodes(t, sim)
@@ -112,7 +136,7 @@ func TestANodeWithoutAQuorum(t *testing.T) {
 
 		s = start(t, configs[1])
 		defer s.Shutdown(ended) // without waiting for the abandoned command
-		c := clientOf(t, client.Options{Direct: s, Timeout: time.Millisecond})
+		c := clientOf(t, client.Options{Direct: s, Timeout: time.Millisecond, Retry: -1})
 		if _, err := c.Throttle(t.Context(), "k", 5, "1/s"); !errors.Is(err, client.ErrUnavailable) || c.Stats().Late != 1 {
 			t.Errorf("the client's timeout: %v, %+v", err, c.Stats())
 		}

@@ -20,7 +20,7 @@ func TestRequireOnAnEmbeddedServer(t *testing.T) {
 			if err := c.Require(t.Context(), "jbos"); !errors.Is(err, client.ErrUnknownPolicy) {
 				t.Error(err)
 			}
-			_ = c.Close() // the mode applies from here on
+			_ = s.Shutdown(t.Context()) // the mode applies from here on
 			if r, err := c.Limit(t.Context(), "jobs", "k"); r.Reason != reason {
 				t.Errorf("mode %v: %+v, %v", mode, r, err)
 			}

@@ -138,7 +138,7 @@ func TestShutdownKeepsEveryDecision(t *testing.T) {
 	var allowed atomic.Int64
 	var warm, load sync.WaitGroup
 	for _, allow := range []func() bool{
-		by(client.Options{Direct: s}), by(client.Options{Dial: s.Dial}),
+		by(client.Options{Direct: s}), by(client.Options{Dial: s.Dial, Retry: -1}),
 		func() bool { return get(s.Handler(), "/limit/"+policy+"/k").Code == 200 },
 	} {
 		if !allow() {

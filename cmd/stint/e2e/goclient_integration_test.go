@@ -49,7 +49,7 @@ func newLoad(t *testing.T, stop context.Context, all *sync.WaitGroup, mode clien
 	t.Helper()
 	l := &load{t: t, mode: mode, policy: policy, began: time.Now(), by: make(map[string]int64)}
 	c, err := client.New(client.Options{
-		Addrs: addrs, Mode: mode, Instances: 3, Timeout: timeout, Failures: inARow, Pause: 100 * time.Millisecond,
+		Addrs: addrs, Mode: mode, Instances: 3, Timeout: timeout, Retry: -1, Failures: inARow, Pause: 100 * time.Millisecond,
 		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, network, addr)
 			if err != nil {

@@ -131,7 +131,7 @@ func testCalls(t *testing.T, protocol int) {
 	lease := with(yes(2, 0, 30*sec), func(r *client.Result) { r.Lease = "y" })
 	all, each, err := c.LimitAll(ctx, client.For("per-user", "42", client.Cost(2)), client.For("jobs", "a", client.ID("y")))
 	user := with(yes(20, 17, 1800*ms), func(r *client.Result) { r.Granted = 2 })
-	if err != nil || all != (client.Result{Allowed: true, Reason: "ok"}) || !reflect.DeepEqual(exportedAll(each), []client.Result{user, lease}) {
+	if err != nil || all != (client.Result{Allowed: true, Limit: 2, ResetAfter: 30 * sec, Reason: "ok"}) || !reflect.DeepEqual(exportedAll(each), []client.Result{user, lease}) {
 		t.Errorf("LimitAll: %+v of %+v, %v", all, each, err)
 	}
 	all, each, err = c.LimitAll(ctx, client.For("per-user", "42", client.Cost(2)), client.For("jobs", "a", client.ID("z")))

@@ -9,7 +9,6 @@ import (
 	"log"
 	"net"
 	"os"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -32,7 +31,7 @@ func authenticate(ctx context.Context, request any, _ *grpc.UnaryServerInfo, han
 }
 
 func main() {
-	limits, err := client.New(client.Options{Addrs: os.Args[1:], Mode: client.Policy, Retry: 5 * time.Second})
+	limits, err := client.New(client.Options{Addrs: os.Args[1:]})
 	exitOnError(err)
 	exitOnError(limits.Require(context.Background(), "api"))
 

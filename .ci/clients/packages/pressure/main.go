@@ -15,16 +15,11 @@ import (
 	"github.com/stint-dev/stint/client/httplimit"
 )
 
-var kinds = map[string]client.Options{
-	"Go-Policy": {Mode: client.Policy},
-	"Go-Open":   {Mode: client.Open},
-	"Go-Retry":  {Mode: client.Policy, Retry: 5 * time.Second},
-}
-
 func main() {
-	options := kinds[os.Args[1]]
-	options.Addrs = os.Args[3:]
-	options.Password = os.Getenv("PASSWORD")
+	options := client.Options{Addrs: os.Args[3:], Password: os.Getenv("PASSWORD")}
+	if os.Args[1] == "Go-Open" { // the other kinds have the defaults
+		options.Mode = client.Open
+	}
 	limits, err := client.New(options)
 	must(err)
 	limited := httplimit.New(limits, "api", func(r *http.Request) string { return r.URL.Path[1:] })

@@ -111,7 +111,7 @@ func (s planSeller) changePlanUnderBlock(key string) {
 	}
 	block := goclient.Override{Limit: "BLOCK", EndsAfter: goclient.Never, Note: "fraud"}
 	wantLayers()
-	s.must(s.Block(s.ctx, "quota@free", key, 0, "fraud"))
+	s.must(s.Block(s.ctx, "quota@free", key, goclient.Never, "fraud"))
 	wantLayers(block)
 	s.must(s.Override(s.ctx, "quota", key, "5000 month", 0, "IF"))
 	wantBlocked()
@@ -144,7 +144,7 @@ func (s planSeller) setBillingDay(key string) {
 	}
 	s.check("quota", key, "ok 993/1000", goclient.Cost(7))
 	set("day 15", "7 used until 15 00:00, DAY 15")
-	s.must(s.Block(s.ctx, "quota", key, 0, ""))
+	s.must(s.Block(s.ctx, "quota", key, goclient.Never, ""))
 	set("5000 month day 20", "7 used until 20 00:00, BLOCK, 5000 month DAY 20")
 	s.must(s.Override(s.ctx, "quota", key, "x2", time.Hour, ""))
 	set("day 10 tz Asia/Tokyo", "7 used until 9 15:00, BLOCK, x2, 5000 month TZ Asia/Tokyo DAY 10")
@@ -273,7 +273,7 @@ func (s planSeller) borrowUnderTiers() {
 			s.t.Fatalf("request %d after the upgrade: %+v, %v", i, r, err)
 		}
 	}
-	s.must(s.Block(s.ctx, "api", "upgrading", 0, ""))
+	s.must(s.Block(s.ctx, "api", "upgrading", goclient.Never, ""))
 	run("upgrading", "pro") // a horizon passes
 	if tokens, _ := run("upgrading", "free", "pro"); tokens != 0 || last.Reason != "blocked" {
 		s.t.Errorf("a blocked key gets %d tokens: %+v", tokens, last)

@@ -116,8 +116,8 @@ func TestReservations(t *testing.T) {
 
 				c.reserve("named", goclient.ID("job"))
 				r = c.reserve("named", goclient.ID("job"))
-				if r.Reason != "repeat" {
-					t.Errorf("a repeat is %+v", r.Result)
+				if r.Each[0].Reason != "repeat" {
+					t.Errorf("a repeat is %+v", r.Each)
 				}
 				_, err := c.Limit(ctx, "budget", "named", goclient.ID("job"))
 				c.is(err, goclient.ErrConflict)

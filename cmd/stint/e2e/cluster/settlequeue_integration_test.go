@@ -87,6 +87,7 @@ func TestTheGoClientBillsExactlyThroughOutages(t *testing.T) {
 				addApp("short", goclient.Options{Timeout: 50 * time.Millisecond, Retry: -1}, g...) // the defaults can outlast a failover
 				for _, mode := range []goclient.Mode{goclient.Error, goclient.Closed, goclient.Open, goclient.Local, goclient.Policy} {
 					addApp(mode.String(), goclient.Options{Mode: mode}, g...)
+					addApp(mode.String()+" once", goclient.Options{Mode: mode, Retry: -1}, g...)
 				}
 				addApp("retry", goclient.Options{Retry: time.Second}, g...)
 				if x.nodes > 1 {

@@ -17,9 +17,9 @@ import (
 func TestFailureRuleInABurstWithALostShard(t *testing.T) {
 	faults[lostShard].on.deploy(t, pairFiles(), "error", func(t *testing.T, d *deployment) {
 		apps := map[string]goInstance{
-			"Policy":            d.newGoInstance(stint.Options{Mode: stint.Policy}),
-			"Policy-with-Retry": d.newGoInstance(stint.Options{Mode: stint.Policy, Retry: time.Second}),
-			"Open":              d.newGoInstance(stint.Options{Mode: stint.Open}),
+			"default":     d.newGoInstance(stint.Options{}),
+			"Policy-once": d.newGoInstance(stint.Options{Mode: stint.Policy, Retry: -1}),
+			"Open-once":   d.newGoInstance(stint.Options{Mode: stint.Open, Retry: -1}),
 		}
 		d.loseShard()
 		d.cluster.SetFault("client", d.entry.Name, testnet.Fault{Delay: time.Millisecond}) // so that the requests overlap
@@ -34,7 +34,7 @@ func TestFailureRuleInABurstWithALostShard(t *testing.T) {
 		for _, fail := range failModes {
 			names = append(names, policyName(0, fail), policyName(1, fail))
 		}
-		if got := apps["Policy"].requirePolicies(names...); got != raisesUnavailable {
+		if got := apps["default"].requirePolicies(names...); got != raisesUnavailable {
 			t.Errorf("require raises %s, want %s", got, raisesUnavailable)
 		}
 	})

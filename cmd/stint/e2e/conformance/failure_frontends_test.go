@@ -52,14 +52,14 @@ var pairFrontEnds = []pairFrontEnd{
 	{name: "/v1/check with an ID", behaviour: ofV1Check, send: sendV1Check(withID)},
 	{name: "/check", send: sendGatewayCheck, keyPrefix: func(policy string) string { return "header:" + keyHeader(policy) + "=" }},
 	{name: "Envoy", send: sendEnvoy, keyPrefix: func(policy string) string { return "pairs," + policy + "=" }},
-	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true, firstWithoutID: true}, send: sendGoMiddleware(stint.Error)},
-	{name: "Go middleware in mode Open", behaviour: behaviour{resp: true, failsOpen: true, cancels: true, firstWithoutID: true}, send: sendGoMiddleware(stint.Open)},
-	{name: "Go middleware in mode Policy", behaviour: ofByPolicy.withoutFirstID(), prepareCell: requireInGo, send: sendToInstance},
+	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true, limitAllFirst: true}, send: sendGoMiddleware(stint.Error)},
+	{name: "Go middleware in mode Open", behaviour: behaviour{resp: true, failsOpen: true, cancels: true, limitAllFirst: true}, send: sendGoMiddleware(stint.Open)},
+	{name: "Go middleware in mode Policy", behaviour: ofByPolicy.withLimitAllFirst(), prepareCell: requireInGo, send: sendToInstance},
 	{name: "Go Reserve", behaviour: behaviour{atomic: true, cancels: true}, send: sendGoReserve, pairs: chargedInVain},
 }
 
-func (b behaviour) withoutFirstID() behaviour {
-	b.firstWithoutID = true
+func (b behaviour) withLimitAllFirst() behaviour {
+	b.limitAllFirst = true
 	return b
 }
 

@@ -38,9 +38,9 @@ type behaviour struct {
 	failsOpen   bool // the request runs after an error
 	byPolicy    bool // it knows the policies, and fails open unless one of them is closed or local
 	cancels     bool // a request that does not run is cancelled by its ID
-	// firstWithoutID: the first attempt is a LIMITALL without an ID, so after a lost reply it cannot be cancelled. Only a
-	// caller that fails open then asks whether a failure mode denies.
-	firstWithoutID bool
+	// limitAllFirst: the first attempt is a LIMITALL. After a lost reply, only a caller that fails open asks whether a
+	// failure mode denies.
+	limitAllFirst bool
 }
 
 // modelLimit is one of the two limits of a request.
@@ -116,7 +116,7 @@ func (m *model) request() outcome {
 // requestWithLostReply: the store decides each request exactly once, however often it is sent, and nobody learns how.
 func (m *model) requestWithLostReply(closed, fails bool) (o outcome) {
 	switch {
-	case m.atomic || (m.firstWithoutID && !m.failsOpen):
+	case m.atomic || (m.limitAllFirst && !m.failsOpen):
 		o = m.fail(true)
 	case closed:
 		o = deniedClosed
@@ -126,7 +126,7 @@ func (m *model) requestWithLostReply(closed, fails bool) (o outcome) {
 		o = passed
 	}
 	fits := m.limits[0].charged < m.limits[0].size && m.limits[1].charged < m.limits[1].size
-	cancelled := m.cancels && !m.firstWithoutID && o != passed
+	cancelled := m.cancels && o != passed
 	if fits && !cancelled {
 		m.limits[0].charged++
 		m.limits[1].charged++

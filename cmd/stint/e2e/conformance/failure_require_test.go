@@ -84,6 +84,7 @@ type requireRow struct {
 
 	serves phase
 	want   outcome // of every request; failed stands for any 503
+	spends bool    // the second limit counts, and so denies the last request
 }
 
 func requireRows() []requireRow {
@@ -95,8 +96,8 @@ func requireRows() []requireRow {
 		{name: "wrong password without require", login: wrongPassword, policies: open, want: failed},
 		{name: "no right to a key", login: firstKeysOnly, policies: open, raises: raisesAuthError, want: failed},
 		{name: "no right to the commands", login: noCommands, policies: open, raises: raisesAuthError, want: failed},
-		{name: "unknown policy", policies: [2]string{"typo", "second-unset"}, raises: raisesUnknownPolicy, want: passed},
-		{name: "unknown policy beside a closed one", policies: [2]string{"typo", "second-closed"}, raises: raisesUnknownPolicy, want: failed},
+		{name: "unknown policy", policies: [2]string{"typo", "second-unset"}, raises: raisesUnknownPolicy, want: passed, spends: true},
+		{name: "unknown policy beside a closed one", policies: [2]string{"typo", "second-closed"}, raises: raisesUnknownPolicy, want: passed, spends: true},
 		{name: "no right, and no quorum", login: firstKeysOnly, policies: open, starts: whileLeaderless, raises: raisesAuthError, serves: whileLeaderless, want: failed},
 	}
 	unreachable := []requireRow{
@@ -133,7 +134,7 @@ func TestFailureRuleWithRequire(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			topology{size: shares}.deploy(t, requireFiles(), "error", func(_ *testing.T, d *deployment) {
 				start := func(as login) instance {
-					return d.newGoInstance(stint.Options{Mode: stint.Policy, Username: as.user, Password: as.password})
+					return d.newGoInstance(stint.Options{Username: as.user, Password: as.password})
 				}
 				d.runRequireTable(map[string]func(login) instance{"Go": start}, func() { d.cluster.SetFault("client", d.entry.Name, fault) })
 			})
@@ -205,6 +206,12 @@ func (c requireCell) runPhase(t *testing.T, now phase) {
 	var got []outcome
 	for range requestsPerCell { // enough to open a circuit breaker
 		got = append(got, c.sendRequest(both))
+	}
+	if c.spends {
+		if last := got[limitSizes[1]]; last != denied {
+			t.Errorf("%s: the last request gets %s", c, last)
+		}
+		got = got[:limitSizes[1]]
 	}
 	differs := func(o outcome) bool { return o != c.want && (c.want != failed || !is503(o)) }
 	if slices.ContainsFunc(got, differs) {

@@ -72,7 +72,7 @@ func checkLifetimeQuota(ctx context.Context, c *client.Client) {
 
 func checkLayers(ctx context.Context, c *client.Client) {
 	equal(c.Override(ctx, "quota", "layered", "3000 month", 0, "contract"), nil)
-	equal(c.Block(ctx, "quota", "layered", 0, "fraud"), nil)
+	equal(c.Override(ctx, "quota", "layered", "BLOCK", 0, "fraud"), nil) // Block for good takes 0 up to 0.9, and Never since
 	equal(c.Override(ctx, "quota", "layered", "x2", time.Hour, ""), nil)
 	layers := must(c.Overrides(ctx, "quota", "layered"))
 	equal(len(layers), 3)
@@ -104,6 +104,6 @@ func checkMiddleware(ctx context.Context, c *client.Client) {
 		return response.Code
 	}
 	equal([4]int{get("a"), get("a"), get("a"), get("b")}, [4]int{200, 200, 429, 200})
-	equal(c.Block(ctx, "web", "192.0.2.0/24", 0, ""), nil)
+	equal(c.Override(ctx, "web", "192.0.2.0/24", "BLOCK", 0, ""), nil)
 	equal(get("c"), 429) // the block of an address covers any key
 }
