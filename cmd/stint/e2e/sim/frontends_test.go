@@ -50,6 +50,7 @@ func (c *caller) useGoClient(g goClient) {
 	var err error
 	c.goClient, err = client.New(client.Options{
 		Addrs: c.nodes.Addrs(), Dial: c.system.Dialer(c.name), Timeout: 700 * time.Millisecond, Mode: g.mode, Borrow: g.borrow, Instances: 2,
+		Retry: -1, // the history records one attempt for each request, and no cancellation
 	})
 	if err != nil {
 		c.system.T.Fatal(err)

@@ -17,7 +17,7 @@ func sendDirect(_ *caller, r *request) error {
 		r.effect = harness.NotApplied
 		return errors.New("the program is not running")
 	}
-	direct, err := client.New(client.Options{Direct: server})
+	direct, err := client.New(client.Options{Direct: server, Retry: -1}) // as in useGoClient
 	if err != nil {
 		return err
 	}
