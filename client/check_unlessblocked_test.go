@@ -10,30 +10,35 @@ import (
 
 var (
 	keyFromAddress = []admit.Limit{{Policy: "key", Key: "k", Cost: 1, Address: "192.0.2.1"}}
+	blockedReply   = checkReply(429, "{}", []any{"p", 0, 5, 0, -1, -1, "blocked"})
 	twoFromAddress = []admit.Limit{{Policy: "ip", Key: "192.0.2.1", Cost: 1}, keyFromAddress[0]}
 )
 
 func TestEveryAttemptHasTheAddress(t *testing.T) {
 	const option = " UNLESSBLOCKED 192.0.2.1"
 	ok := limitRow(1, "ok")
-	both := []any{1, -1, 0, []any{ok, ok}}
+	both := checkReply(200, "", ok, ok)
 	for name, c := range map[string]struct {
 		retry   time.Duration
 		limits  []admit.Limit
 		replies []any
 		want    []string
 	}{
-		"one limit":  {0, keyFromAddress, []any{ok[1:]}, []string{"LIMIT key k 1"}},
-		"two limits": {0, twoFromAddress, []any{both}, []string{"LIMITALL ip 192.0.2.1 1 key k 1"}},
-		"with an ID": {time.Second, keyFromAddress, []any{ok[1:]}, []string{"LIMIT key k 1 ID x TTL 3000ms"}},
-		"CHECK":      {0, keyFromAddress, []any{full, checkReply(200, "", ok)}, []string{"LIMIT key k 1", "CHECK key k 1 ID x TTL 5100ms"}},
+		"one limit":  {0, keyFromAddress, []any{checkReply(200, "", ok)}, []string{"CHECK key k 1"}},
+		"two limits": {0, twoFromAddress, []any{both}, []string{"CHECK ip 192.0.2.1 1 key k 1"}},
+		"with an ID": {time.Second, keyFromAddress, []any{checkReply(200, "", ok)}, []string{"CHECK key k 1 ID x TTL 3000ms"}},
+		"LIMIT":      {0, keyFromAddress, []any{noCheck, ok[1:]}, []string{"CHECK key k 1", "LIMIT key k 1"}},
+		"LIMITALL": {
+			0, twoFromAddress, []any{noCheck, []any{1, -1, 0, []any{ok, ok}}},
+			[]string{"CHECK ip 192.0.2.1 1 key k 1", "LIMITALL ip 192.0.2.1 1 key k 1"},
+		},
 		"resent": {
 			time.Second, twoFromAddress, []any{hangUp{}, both},
-			[]string{"LIMITALL ip 192.0.2.1 1 ID x key k 1 ID x TTL 3000ms", "LIMITALL ip 192.0.2.1 1 ID x key k 1 ID x TTL 600000ms"},
+			[]string{"CHECK ip 192.0.2.1 1 key k 1 ID x TTL 3000ms", "CHECK ip 192.0.2.1 1 key k 1 ID x TTL 600000ms"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, Options{Retry: c.retry}, inTurn(c.replies...), func(t *testing.T, f *fake, client *Client) {
+			bubble(t, Options{Mode: Error, Retry: c.retry}, inTurn(c.replies...), func(t *testing.T, f *fake, client *Client) {
 				all, _, _, err := client.admit(t.Context(), c.limits)
 				if err != nil || all.Reason != "ok" {
 					t.Errorf("admit = %+v, %v", all, err)
@@ -53,9 +58,12 @@ func TestTheReplySaysWhoseBlockToRemember(t *testing.T) {
 		replies []any
 		want    string // of the check, and in an outage: of the key from elsewhere, of another key from the address
 	}{
-		"the key":     {[]any{denial("blocked")}, "blocked blocked open"},
-		"the address": {[]any{denial("address")}, "blocked open blocked"},
-		"CHECK":       {[]any{full, checkReply(403, "", limitRow(0, "blocked"))}, "blocked open open"},
+		"the key":            {[]any{blockedReply, denial("blocked")}, "blocked blocked open"},
+		"the address":        {[]any{blockedReply, allowedByPolicy}, "blocked open blocked"},
+		"a failed peek":      {[]any{blockedReply, noQuorum}, "blocked open open"},
+		"an undecided peek":  {[]any{blockedReply, denial("closed")}, "blocked open open"},
+		"LIMIT, the key":     {[]any{noCheck, denial("blocked")}, "blocked blocked open"},
+		"LIMIT, the address": {[]any{noCheck, denial("address")}, "blocked open blocked"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, Options{Mode: Open}, inTurn(append(c.replies, noQuorum)...), func(t *testing.T, _ *fake, client *Client) {
@@ -70,4 +78,15 @@ func TestTheReplySaysWhoseBlockToRemember(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAKeyThatIsKnownToBeBlockedNeedsNoPeek(t *testing.T) {
+	replies := byCommand(map[string]any{"CHECK": blockedReply, "LIMIT": []any{0, 5, 0, -1, -1, "blocked"}})
+	bubble(t, Options{Mode: Error}, replies, func(t *testing.T, f *fake, c *Client) {
+		for range 2 {
+			_, _, _, _ = c.admit(t.Context(), keyFromAddress)
+		}
+		const check = "CHECK key k 1 UNLESSBLOCKED 192.0.2.1"
+		wantCommands(t, f, check, "LIMIT key k 0 PEEK", check)
+	})
 }

@@ -39,6 +39,7 @@ type Client struct {
 	outage        outageClock
 	shardOutages  shardOutages
 	noCheckUntil  atomic.Int64 // when to try CHECK again after it was not permitted, in ns since Client.epoch
+	leasePolicies sync.Map     // set of concurrency policies, for which CHECK needs an ID even without retries
 	retriedLeases retriedLeases
 	slotQueues    slotQueues
 	streaks       streaks

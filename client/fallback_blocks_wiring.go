@@ -21,7 +21,7 @@ func (c *Client) cacheBlockStateForCheck(q *checkParams, r *Result) {
 	if q.policy == "" || q.mode == limit.Force || !c.mayChangeBlockCache(r) {
 		return
 	}
-	if q.byCHECK && q.address != "" && r.Reason == "blocked" {
+	if q.blockIsAmbiguous {
 		// Do not cache this block, because CHECK does not say whether it is on the key or the address. Otherwise a
 		// blocked address could lock out any key during an outage.
 		return

@@ -53,16 +53,23 @@ func (c *Client) learnFailureMode(ctx context.Context, send sendFunc, policyRef 
 	if err != nil {
 		return err
 	}
-	switch mode {
-	case "closed", "local":
-		c.closedPolicies.Store(failureModeKey(policyRef), nil)
-	case "open", "error":
-		c.closedPolicies.Delete(failureModeKey(policyRef))
-	}
+	c.recordFailureMode(policyRef, mode)
 	if isFailureModeReason(reason) {
 		return errUndecidedProbe
 	}
 	return nil
+}
+
+// recordFailureMode caches a failure mode from a reply to CHECK. The mode "" changes nothing.
+func (c *Client) recordFailureMode(policyRef, mode string) {
+	key := failureModeKey(policyRef)
+	_, wasClosed := c.closedPolicies.Load(key) // so that the usual reply takes no lock
+	switch {
+	case !wasClosed && (mode == "closed" || mode == "local"):
+		c.closedPolicies.Store(key, nil)
+	case wasClosed && (mode == "open" || mode == "error"):
+		c.closedPolicies.Delete(key)
+	}
 }
 
 // decodeFailureModeProbe reads the reply of CHECK WITH MODES for one limit. The mode is "" if the node does not know the policy yet.

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,17 +12,8 @@ import (
 	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/client/internal/conn"
-	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine/slot"
 )
-
-// admitMargin is the safety margin in the receipt TTL of the middleware's CHECK. Without retries, that TTL is
-// twice Options.Timeout plus admitMargin. The margin leaves time for the server's own resends, and for a
-// cancellation.
-const admitMargin = 5 * time.Second
-
-// checkProbeInterval is how long the client stops sending CHECK after the server has denied the user that command.
-const checkProbeInterval = 10 * time.Second
 
 func init() {
 	admit.Func = (*Client).admit
@@ -99,8 +88,8 @@ func (c *Client) failsOpenOnError(err error, limits []admit.Limit) bool {
 	return limits[0].Fail == admit.FailOpen && errors.Is(err, ErrUnavailable) && !conn.IsAuthFailure(err)
 }
 
-// buildAdmissionRequests converts the middleware's limits to requests, and chooses between LIMIT and LIMITALL. id
-// is the ID generated for their leases, or "" if no limit is marked as a concurrency limit (Running).
+// buildAdmissionRequests converts the middleware's limits to requests, and chooses between LIMIT and LIMITALL for
+// when CHECK is not used. id is the ID generated for their leases, or "" if no limit is marked as a concurrency limit (Running).
 func (c *Client) buildAdmissionRequests(limits []admit.Limit) (command string, requests []Request, id string) {
 	command, requests = "LIMIT", make([]Request, len(limits))
 	for i, l := range limits {
@@ -164,9 +153,9 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 	}
 	sentAt, o := time.Now(), outcome{}
 	if each == nil {
-		o = c.sendAdmission(ctx, command, requests, id, limits[0].Fail)
-		for i := range requests {
-			requests[i].q.byCHECK = o.byCHECK
+		o = c.sendAdmission(ctx, command, requests, id)
+		if o.response.Status != 0 {
+			c.attributeBlocks(ctx, requests, o.rows)
 		}
 		if o.rows == nil && o.err == nil { // a reply to LIMIT, which has no per-limit rows
 			requests[0].q.sentAt = sentAt
@@ -181,6 +170,9 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 	if len(limits) == 1 && each != nil {
 		all = each[0]
 	}
+	if to := limits[0].Response; to != nil && err == nil && !isOverruled(o.rows, each) {
+		*to = o.response
+	}
 	if !all.Allowed && !c.failsOpenOnError(err, limits) {
 		c.cancelCheck(&o)
 		return all, each, c.localLeaseReleaser(&o, limits, each), err
@@ -191,136 +183,8 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 	return all, each, c.unrenewedLeaseReleaser(&o, limits, each), err
 }
 
-// sendAdmission sends LIMIT or LIMITALL. After an error that may have left some limits unenforced, it sends the
-// request again as CHECK.
-func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string, fail admit.Fail) (o outcome) {
-	var ttl time.Duration // stays 0 with retries, whose requests have an ID and a TTL already
-	if c.retry == 0 {
-		ttl = truncateToMs(2*c.timeout) + admitMargin
-	}
-	// The first attempt gets request IDs only with retries. A receipt costs the server several times as much
-	// as the check itself, and a sidecar cannot decide a request with an ID from its loans.
-	if c.retry > 0 {
-		o = c.checkWithIDs(ctx, command, requests, id)
-	} else {
-		o = c.sendCheck(ctx, 0, command, requests)
-	}
-	if !c.shouldResendAsCHECK(&o, fail) {
-		return o
-	}
-	if o.unknown && slices.ContainsFunc(o.sent, func(r Request) bool { return r.q.id == "" }) {
-		// The request may already be charged, so probe with a cost of 0. The probe still shows whether a limit
-		// fails closed.
-		probe := c.sendCHECK(ctx, withID(withTTL(asProbes(requests), ttl), rand.Text()))
-		if probe.err == nil && probe.hasDeniedRow() {
-			o.reply, o.rows, o.byCHECK, o.err = probe.reply, probe.rows, true, nil
-		}
-		// Use the probe to tell a failover from a shard that is down. In a pipeline shared with other calls,
-		// INDETERMINATE can mean either. If a shard is down, go on to charge the request's other limits, or bursts
-		// of requests would bypass them.
-		shardIsDown := o.shared && reply.IsLostShard(o.err) && reply.IsLostShard(probe.err)
-		if !shardIsDown || !spansSlots(o.sent) {
-			return o
-		}
-	}
-	if id == "" {
-		id = rand.Text()
-	}
-	again := c.sendCHECK(ctx, withID(withTTL(o.sent, ttl), id))
-	if errors.Is(again.err, ErrNoPermission) {
-		return o
-	}
-	if o.unknown {
-		again.unknown, again.sentAt, again.expiry.earliest = true, o.sentAt, o.expiry.earliest
-	}
-	return again
-}
-
-// shouldResendAsCHECK reports whether CHECK could still deny or charge a request after LIMIT or LIMITALL got an
-// error reply.
-func (c *Client) shouldResendAsCHECK(o *outcome, fail admit.Fail) bool {
-	if !reply.IsError(o.err) || o.health == healthUnknown { // with healthUnknown, the open breaker may just be repeating an earlier call's error reply
-		return false
-	}
-	if reply.KindOf(o.err) == reply.Indeterminate {
-		return c.mayFailOpen(fail)
-	}
-	return errors.Is(o.err, ErrOOM) || (reply.IsLostShard(o.err) && spansSlots(o.sent))
-}
-
 // spansSlots reports whether the requests' keys are in different hash slots, and so possibly on different shards.
-// If they are not, LIMITALL has already applied every limit's failure mode, and a CHECK would charge limits with
-// FAIL local a second time.
 func spansSlots(requests []Request) bool {
 	first := slot.Of(requests[0].q.counterKey())
 	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.counterKey()) != first })
-}
-
-// sendCHECK sends one CHECK for requests that share an ID, and converts the reply to LIMITALL's format. If the
-// user lacks the permission, the error is ErrNoPermission, and CHECK is not tried again for checkProbeInterval.
-func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
-	if time.Since(c.epoch) < time.Duration(c.noCheckUntil.Load()) {
-		return outcome{err: ErrNoPermission}
-	}
-	args := []any{"CHECK"}
-	for i := range requests {
-		q := &requests[i].q
-		args = append(args, q.policy, q.key, q.cost)
-	}
-	ttl, sentAt := receiptTTL(requests), time.Now()
-	args = mergeSharedOptions(requests).appendSharedOptions(append(args, "ID", requests[0].q.id))
-	o := c.doWithRetries(ctx, 0, appendUnlessBlocked(args, firstAddress(requests))...)
-	if errors.Is(o.err, ErrNoPermission) {
-		c.noCheckUntil.Store(int64(time.Since(c.epoch) + checkProbeInterval))
-		return outcome{err: ErrNoPermission}
-	}
-	o.sent, o.sentAt, o.expiry = requests, sentAt, expiryBounds{sentAt.Add(ttl), time.Now().Add(ttl)}
-	o.partial = errors.Is(o.err, ErrOOM) && len(requests) > 1
-	if o.err == nil {
-		o.err = o.decodeCHECK()
-	}
-	return o
-}
-
-// decodeCHECK converts o.reply from CHECK's format to LIMITALL's.
-func (o *outcome) decodeCHECK() error {
-	fields, _ := o.reply.([]any)
-	if len(fields) < 5 {
-		return errUnexpectedReply
-	}
-	status, _ := fields[0].(int64)
-	o.rows, _ = fields[4].([]any)
-	if o.rows == nil {
-		return errUnexpectedReply
-	}
-	allowed, firstDenied := int64(1), -1
-	if status != http.StatusOK {
-		allowed, firstDenied = 0, slices.IndexFunc(o.rows, rowDenies)
-	}
-	o.reply, o.byCHECK = []any{allowed, int64(firstDenied), fields[3], o.rows}, true
-	if body, _ := fields[2].(string); status == http.StatusServiceUnavailable {
-		var problem struct{ Code string }
-		_ = json.Unmarshal([]byte(body), &problem) // the request is denied even if the body is malformed
-		o.unknown = problem.Code == "outcome_unknown"
-	}
-	return nil
-}
-
-func (o *outcome) hasDeniedRow() bool { return slices.ContainsFunc(o.rows, rowDenies) }
-
-func rowDenies(row any) bool {
-	_, allowed, err := readIntegers(row, 1, 1)
-	return err == nil && allowed[0] == 0
-}
-
-// withTTL returns a copy of requests with ttl set on each request that has no ID yet. Leases already have an ID,
-// and are skipped on purpose: they need no TTL option.
-func withTTL(requests []Request, ttl time.Duration) []Request {
-	requests = slices.Clone(requests)
-	for i := range requests {
-		if q := &requests[i].q; q.id == "" {
-			q.ttl = ttl
-		}
-	}
-	return requests
 }

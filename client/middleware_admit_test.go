@@ -19,13 +19,13 @@ const (
 	noQuorum   = failure("CLUSTERDOWN no leader")
 	lostReply  = failure("INDETERMINATE the leader was lost")
 	lostShard  = failure("CLUSTERDOWN only some keys are affected: shard 2 is down")
+	noCheck    = failure("NOPERM no permission to run 'check'")
 	partlyLost = failure("INDETERMINATE only some keys are affected: shard 2 is down")
 )
 
 var (
 	oneLimit  = []admit.Limit{{Policy: "ip", Key: "k", Cost: 1}}
 	twoLimits = []admit.Limit{oneLimit[0], {Policy: "key", Key: "k", Cost: 1}}
-	oneSlot   = []admit.Limit{{Policy: "ip", Key: "{k}", Cost: 1}, {Policy: "key", Key: "{k}", Cost: 1}}
 	randomIDs = regexp.MustCompile(`\b[A-Z2-7]{26}\b`)
 )
 
@@ -51,43 +51,34 @@ func commandsOf(t *testing.T, f *fake, n int) string {
 
 func TestAdmitReachesTheFailureRule(t *testing.T) {
 	const (
-		plain  = "LIMITALL ip k 1 key k 1"
-		probes = "; CHECK ip k 0 key k 0 ID x TTL 5100ms"
-		check  = "; CHECK ip k 1 key k 1 ID x TTL 5100ms"
+		check  = "CHECK ip k 1 key k 1 ID x TTL 2050ms"
 		claims = "; LIMIT ip k 0 FORCE ID x TTL 30000ms; LIMIT key k 0 FORCE ID x TTL 30000ms"
-		probe  = "LIMIT ip k 1; CHECK ip k 0 ID x TTL 5100ms"
 	)
 	ok, undecided, closed, spent := limitRow(1, "ok"), limitRow(1, "error"), limitRow(0, "closed"), limitRow(0, "quota")
 	denial, unknown := checkReply(429, "{}", spent, undecided), checkReply(503, `{"code":"outcome_unknown"}`, closed, undecided)
 	for name, c := range map[string]struct {
 		mode         Mode
 		limits       []admit.Limit
-		first, check any
+		check        any
 		runs         bool
 		reason, sent string
 	}{
-		"allowed":                    {Open, twoLimits, []any{1, -1, 0, []any{ok, ok}}, nil, true, "ok", plain},
-		"ordinary denial":            {Open, twoLimits, []any{0, 1, 0, []any{ok, spent}}, nil, false, "quota", plain},
-		"denial after a charge":      {Open, twoLimits, full, checkReply(429, "{}", limitRow(1, "repeat"), spent), false, "quota", plain + check + "; SETTLE ip:k x 0"},
-		"denial without a quorum":    {Open, twoLimits, []any{0, 1, 0, []any{undecided, closed}}, nil, false, "closed", plain},
-		"no quorum":                  {Closed, twoLimits, noQuorum, nil, false, "closed", plain},
-		"full memory, spent":         {Open, twoLimits, full, denial, false, "quota", plain + check},
-		"full memory, allowed":       {Error, twoLimits, full, checkReply(200, "", limitRow(1, "open"), ok), true, "open", plain + check},
-		"full memory, fails open":    {Open, twoLimits, full, full, true, "", plain + check},
-		"full memory, fails closed":  {Error, twoLimits, full, full, false, "", plain + check + "; LIMIT ip k 0 PEEK ID x; LIMIT key k 0 PEEK ID x; SETTLE ip:k x 0"},
-		"full memory, one limit":     {Error, oneLimit, full, full, false, "", "LIMIT ip k 1; CHECK ip k 1 ID x TTL 5100ms"},
-		"lost shard, spent":          {Open, twoLimits, lostShard, denial, false, "quota", plain + check},
-		"lost shard, fails open":     {Open, twoLimits, lostShard, partlyLost, true, "open", plain + check},
-		"lost shard, fails closed":   {Closed, twoLimits, lostShard, partlyLost, false, "closed", plain + check + claims},
-		"lost shard, none charged":   {Closed, twoLimits, lostShard, lostShard, false, "closed", plain + check},
-		"lost shard, one limit":      {Open, oneLimit, lostShard, nil, true, "open", "LIMIT ip k 1"},
-		"lost shard, one slot":       {Closed, oneSlot, lostShard, nil, false, "closed", "LIMITALL ip {k} 1 key {k} 1"},
-		"lost reply, decided":        {Open, twoLimits, lostReply, checkReply(200, "", ok, ok), true, "open", plain + probes},
-		"lost reply, closed limit":   {Open, twoLimits, lostReply, unknown, false, "closed", plain + probes},
-		"lost reply, fails open":     {Open, twoLimits, lostReply, lostReply, true, "open", plain + probes},
-		"lost reply, fails closed":   {Closed, twoLimits, lostReply, nil, false, "closed", plain},
-		"lost reply, no ID, closed":  {Open, oneLimit, lostReply, checkReply(503, "{}", closed), false, "closed", probe},
-		"lost reply, no ID, decided": {Open, oneLimit, lostReply, checkReply(200, "", ok), true, "open", probe},
+		"allowed":                   {Open, twoLimits, checkReply(200, "", ok, ok), true, "ok", check},
+		"ordinary denial":           {Open, twoLimits, checkReply(429, "{}", ok, spent), false, "quota", check},
+		"denial after a charge":     {Open, twoLimits, checkReply(429, "{}", limitRow(1, "repeat"), spent), false, "quota", check + "; SETTLE ip:k x 0"},
+		"denial without a quorum":   {Open, twoLimits, checkReply(503, "{}", undecided, closed), false, "closed", check},
+		"no quorum":                 {Closed, twoLimits, noQuorum, false, "closed", check},
+		"partly undecided, spent":   {Open, twoLimits, denial, false, "quota", check},
+		"full memory, allowed":      {Error, twoLimits, checkReply(200, "", ok, limitRow(1, "open")), true, "ok", check},
+		"full memory, fails open":   {Open, twoLimits, full, true, "", check},
+		"full memory, fails closed": {Error, twoLimits, full, false, "", check + "; LIMIT ip k 0 PEEK ID x; LIMIT key k 0 PEEK ID x; SETTLE ip:k x 0"},
+		"full memory, one limit":    {Error, oneLimit, full, false, "", "CHECK ip k 1 ID x TTL 2050ms"},
+		"lost shard, fails open":    {Open, twoLimits, partlyLost, true, "open", check},
+		"lost shard, fails closed":  {Closed, twoLimits, partlyLost, false, "closed", check + claims},
+		"lost shard, none charged":  {Closed, twoLimits, lostShard, false, "closed", check},
+		"lost reply, closed limit":  {Open, twoLimits, unknown, false, "closed", check + claims},
+		"lost reply, fails open":    {Open, twoLimits, lostReply, true, "open", check},
+		"lost reply, fails closed":  {Closed, twoLimits, lostReply, false, "closed", check + claims},
 	} {
 		t.Run(name, func(t *testing.T) {
 			answer := func(args []string) any {
@@ -98,12 +89,10 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 					return 1
 				case args[1] == "ip" && slices.Contains(args, "PEEK"):
 					return failure(conflicts[0]) // it has a receipt
-				case args[3] == "0":
-					return ok[1:]
 				}
-				return c.first
+				return ok[1:]
 			}
-			bubble(t, Options{Mode: c.mode}, answer, func(t *testing.T, f *fake, client *Client) {
+			bubble(t, Options{Mode: c.mode, Retry: time.Millisecond}, answer, func(t *testing.T, f *fake, client *Client) {
 				all, _, release, err := client.admit(t.Context(), c.limits)
 				if all.Allowed != c.runs || all.Reason != c.reason || errors.Is(err, ErrOOM) != (c.reason == "") {
 					t.Errorf("admit = %+v, %v", all, err)
@@ -111,7 +100,7 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 				if release != nil {
 					t.Error("there is a lease to release")
 				}
-				if sent := commandsOf(t, f, 2); sent != c.sent {
+				if sent := commandsOf(t, f, 1); sent != c.sent {
 					t.Errorf("sent %s\nwant %s", sent, c.sent)
 				}
 			})
@@ -120,7 +109,7 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 }
 
 func TestAdmitDoesWithoutCheck(t *testing.T) {
-	answer := byCommand(map[string]any{"LIMIT": full, "CHECK": failure("NOPERM no permission to run 'check'")})
+	answer := byCommand(map[string]any{"LIMIT": full, "CHECK": noCheck})
 	bubble(t, Options{Mode: Open}, answer, func(t *testing.T, f *fake, c *Client) {
 		for _, want := range []int{2, 1, 2} { // CHECK is tried again after checkProbeInterval
 			all, _, _, err := c.admit(t.Context(), oneLimit)
@@ -130,6 +119,47 @@ func TestAdmitDoesWithoutCheck(t *testing.T) {
 			time.Sleep(checkProbeInterval / 2)
 		}
 	})
+}
+
+func TestWithoutRetriesOnlyAConcurrencyPolicyGetsAnID(t *testing.T) {
+	const withID = "CHECK ip k 1 ID x TTL 2050ms"
+	needsID := failure("ERR policy 'ip' limits concurrency: write ID")
+	leased, counted := checkReply(200, "", append(limitRow(1, "ok"), "id")), checkReply(200, "", limitRow(1, "ok"))
+	bubble(t, Options{Mode: Error}, inTurn(needsID, leased, leased, counted), func(t *testing.T, f *fake, c *Client) {
+		for _, want := range []string{"CHECK ip k 1; " + withID, withID, withID, "CHECK ip k 1"} {
+			all, _, _, err := c.admit(t.Context(), oneLimit)
+			if sent := commandsOf(t, f, 2); !all.Allowed || err != nil || sent != want {
+				t.Errorf("admit = %+v, %v, and sent %s, want %s", all, err, sent, want)
+			}
+		}
+	})
+}
+
+func TestEachReplyUpdatesTheFailureMode(t *testing.T) {
+	withMode := func(mode any) []any { return append(checkReply(200, "", limitRow(1, "ok")), []any{mode}) }
+	bubble(t, Options{}, inTurn(withMode("closed"), withMode(nil), withMode("open"), withMode("local")), func(t *testing.T, f *fake, c *Client) {
+		for i, want := range []Mode{Closed, Closed, Open, Closed} {
+			_, _, _, _ = c.admit(t.Context(), oneLimit)
+			wantCommands(t, f, "CHECK ip k 1 WITH MODES")
+			if got := c.resolveMode(Policy, "ip"); got != want {
+				t.Errorf("after reply %d, the mode is %v", i, got)
+			}
+		}
+	})
+}
+
+func TestAKnownBlockOutdatesTheResponseOfAFailureMode(t *testing.T) {
+	for _, undecided := range [][]any{checkReply(200, "", limitRow(1, "open")), checkReply(503, "{}", limitRow(0, "closed"))} {
+		bubble(t, Options{}, inTurn(blockedReply, undecided), func(t *testing.T, _ *fake, c *Client) {
+			for _, want := range []int{429, 0} {
+				response := new(admit.Response)
+				all, _, _, _ := c.admit(t.Context(), []admit.Limit{{Policy: "p", Key: "k", Cost: 1, Response: response}})
+				if all.Reason != "blocked" || response.Status != want {
+					t.Errorf("admit = %+v, with the response %+v", all, response)
+				}
+			}
+		})
+	}
 }
 
 func TestAdmitKeepsTheReceiptOfARequestThatHasRun(t *testing.T) {
@@ -147,18 +177,18 @@ func TestAdmitKeepsTheReceiptOfARequestThatHasRun(t *testing.T) {
 
 func TestAdmitReleasesALeaseThatItMayHold(t *testing.T) {
 	limits := []admit.Limit{oneLimit[0], {Policy: "jobs", Key: "k", Running: true}}
-	for first, second := range map[failure]failure{full: full, lostShard: partlyLost} {
-		replies := byCommand(map[string]any{"LIMITALL": first, "CHECK": second, "RELEASE": 1})
+	for _, failed := range []failure{full, partlyLost} {
+		replies := byCommand(map[string]any{"CHECK": failed, "RELEASE": 1})
 		bubble(t, Options{Mode: Open}, replies, func(t *testing.T, f *fake, c *Client) {
 			all, _, release, _ := c.admit(t.Context(), limits)
 			synctest.Wait()
 			sent := f.took()
-			if !all.Allowed || len(sent) != 2 {
+			if !all.Allowed || len(sent) != 1 {
 				t.Fatalf("admit = %+v, and sent %q", all, sent)
 			}
 			release()
 			synctest.Wait()
-			if got := f.took(); !slices.Equal(got, []string{"RELEASE jobs:k " + randomIDs.FindString(sent[1])}) {
+			if got := f.took(); !slices.Equal(got, []string{"RELEASE jobs:k " + randomIDs.FindString(sent[0])}) {
 				t.Errorf("sent %q after %q", got, sent)
 			}
 		})
@@ -171,7 +201,7 @@ func TestALocalShareIsSpentDespiteTheBreakerAndDeadNodes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const share = 20
 			replies := slices.Repeat([]any{noQuorum}, share)
-			f := newFake(t, inTurn(append(replies, []any{0, 0, 600, []any{limitRow(0, "local"), limitRow(1, "error")}})...))
+			f := newFake(t, inTurn(append(replies, checkReply(429, "{}", limitRow(0, "local"), limitRow(1, "error")))...))
 			c, err := newClient(Options{Addrs: addrs, Mode: Open, Retry: -1}, func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if addr != "up:1" {
 					return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}

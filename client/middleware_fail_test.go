@@ -30,10 +30,16 @@ func TestFailReplacesTheMode(t *testing.T) {
 
 func TestKnownBlocksHoldInEveryMiddleware(t *testing.T) {
 	const address, other = "192.0.2.1", "192.0.2.2"
-	replies := map[string]any{"blocked": []any{0, 5, 0, -1, -1, "blocked"}, "k": []any{0, 5, 0, -1, -1, "address"}}
+	peeks := map[string]any{"blocked": []any{0, 5, 0, -1, -1, "blocked"}, "k": allowedByPolicy}
+	answer := func(args []string) any {
+		if args[0] == "CHECK" {
+			return blockedReply
+		}
+		return peeks[args[2]]
+	}
 	for _, mode := range allModes {
 		for _, fail := range []admit.Fail{admit.FailUnset, admit.FailOpen, admit.FailClosed} {
-			bubble(t, Options{Mode: mode}, func(args []string) any { return replies[args[2]] }, func(t *testing.T, f *fake, c *Client) {
+			bubble(t, Options{Mode: mode}, answer, func(t *testing.T, f *fake, c *Client) {
 				reasonFor := func(key, address string) string {
 					all, _, _, _ := c.admit(t.Context(), []admit.Limit{{Policy: "p", Key: key, Cost: 1, Address: address, Fail: fail}})
 					return all.Reason

@@ -130,11 +130,11 @@ func TestHowARequestsLeaseIsReleased(t *testing.T) {
 func TestEveryNodeGetsTheReleaseOfALocalLease(t *testing.T) {
 	answer := func(allowed int) func([]string) any {
 		return func(args []string) any {
-			if args[0] != "LIMITALL" {
+			if args[0] != "CHECK" {
 				return noQuorum
 			}
 			row := append(limitRow(allowed, "local"), []any{nil, args[5]}[allowed])
-			return []any{simple(noQuorum), []any{allowed, -allowed, 0, []any{row}}}
+			return []any{simple(noQuorum), checkReply([]int{429, 200}[allowed], "", row)}
 		}
 	}
 	for _, firstAllows := range []int{0, 1} {
@@ -161,12 +161,12 @@ func TestEveryNodeGetsTheReleaseOfALocalLease(t *testing.T) {
 	}
 }
 
-// Without Retry, the node chooses the ID.
+// LIMIT without an ID lets the node choose one.
 func TestALocalLeaseWithoutARequestIDIsReleased(t *testing.T) {
-	bubbleWithDefaults(t, Options{Mode: Open}, inTurn(append(limitRow(1, "local")[1:], "id"), noQuorum), func(t *testing.T, f *fake, c *Client) {
+	bubbleWithDefaults(t, Options{Mode: Open}, inTurn(noCheck, append(limitRow(1, "local")[1:], "id"), noQuorum), func(t *testing.T, f *fake, c *Client) {
 		_, _, release, _ := c.admit(t.Context(), oneLimit)
 		release()
 		time.Sleep(time.Minute)
-		wantCommands(t, f, "LIMIT ip k 1", "RELEASE ip:k id")
+		wantCommands(t, f, "CHECK ip k 1", "LIMIT ip k 1", "RELEASE ip:k id")
 	})
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/client/internal/admit"
@@ -26,11 +27,14 @@ func TestAnUnknownPolicyLiftsNoOtherLimit(t *testing.T) {
 			if slices.Contains(args, "typo") {
 				return unknownPolicy
 			}
+			if args[0] == "CHECK" {
+				return checkReply(map[bool]int{true: 200, false: 429}[x.runs], "", x.row)
+			}
 			return x.row[1:]
 		}
 		bubble(t, Options{Mode: x.mode}, answer, func(t *testing.T, f *fake, c *Client) {
 			all, each, _, err := c.admit(t.Context(), withTypo)
-			charged := slices.Contains(f.took(), "LIMIT ip k 1")
+			charged := slices.ContainsFunc(f.took(), func(command string) bool { return strings.HasPrefix(command, "CHECK ip k 1") })
 			if all.Allowed != x.runs || charged != x.sent || !errors.Is(err, ErrUnknownPolicy) {
 				t.Fatalf("%s: admit = %+v, %v, and the known limit is checked: %v", name, all, err, charged)
 			}
@@ -43,7 +47,7 @@ func TestAnUnknownPolicyLiftsNoOtherLimit(t *testing.T) {
 
 func TestAPolicyThatIsCreatedDuringTheRequestApplies(t *testing.T) {
 	ok := limitRow(1, "ok")
-	replies := inTurn(unknownPolicy, ok[1:], ok[1:], []any{0, 0, 600, []any{limitRow(0, "quota"), ok}})
+	replies := inTurn(unknownPolicy, ok[1:], ok[1:], checkReply(429, "{}", limitRow(0, "quota"), ok))
 	bubble(t, Options{Mode: Open}, replies, func(t *testing.T, _ *fake, c *Client) {
 		if all, _, _, err := c.admit(t.Context(), withTypo); err != nil || all.Reason != "quota" {
 			t.Errorf("admit = %+v, %v", all, err)

@@ -107,7 +107,7 @@ func (c *Client) attemptWithFailover(ctx context.Context, at uint32, timeout tim
 	if a.SharesFailure {
 		v = healthUnknown
 	}
-	return outcome{err: err, health: v, unknown: conn.MayBeApplied(a.Err), shared: a.Shared}
+	return outcome{err: err, health: v, unknown: conn.MayBeApplied(a.Err)}
 }
 
 // attemptPipeline sends idempotent background commands once, as a pipeline. node is an index modulo the number of

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
@@ -41,7 +42,6 @@ type outcome struct {
 	err     error // the same errors as Client.do returns
 	health  serverHealth
 	unknown bool // an attempt that failed may have been applied
-	shared  bool // the last attempt failed in a pipeline with other calls
 	final   bool // of one attempt: no retry may follow
 
 	// fallback is the outage that a node has reported, if reply comes from that node's failure mode. Nodes report
@@ -49,12 +49,12 @@ type outcome struct {
 	fallback error
 
 	// The remaining fields are set only for checks.
-	sent    []Request    // the requests as sent, including client-generated IDs
-	sentAt  time.Time    // the time just before the first attempt
-	expiry  expiryBounds // when the requests' receipts expire
-	rows    []any        // the per-limit rows of a reply to LIMITALL or CHECK
-	byCHECK bool
-	partial bool // some limits may be charged in spite of the error
+	sent     []Request      // the requests as sent, including client-generated IDs
+	sentAt   time.Time      // the time just before the first attempt
+	expiry   expiryBounds   // when the requests' receipts expire
+	rows     []any          // the per-limit rows of a reply to LIMITALL or CHECK
+	response admit.Response // from a reply to CHECK
+	partial  bool           // some limits may be charged in spite of the error
 }
 
 // retryUntilDecided calls the try function until it gets a decision or a non-retryable error. It also stops when
@@ -74,7 +74,6 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		if cutShortByWindow || lostFallback { // the earlier result says more
 			last.reply, last.fallback, last.err, last.health = o.reply, o.fallback, o.err, o.health
 		}
-		o.shared = last.shared
 		o.reply, o.fallback, o.err = last.reply, last.fallback, last.err
 		o.health = cmp.Or(last.health, o.health) // keep the earlier health if the last attempt was inconclusive
 		o.unknown = o.unknown || last.unknown

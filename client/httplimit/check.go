@@ -22,7 +22,8 @@ type limitCharge struct {
 	due     int64         // units to charge: the cost, minus what earlier layers have charged
 	covered *answer.Limit // an earlier layer's decision, reused instead of a new check; or nil
 	result  client.Result
-	shown   *answer.Limit
+	shown   *answer.Limit // nil without a decision
+	listed  bool          // the field RateLimit of this layer has the limit, unless it is hidden like a shadow limit
 
 	// After recordCharges, these fields are guarded by layer.mu.
 	paid      int64 // units that this layer has charged and not refunded
@@ -59,11 +60,9 @@ func (p *requestCheck) checkAndRun(w http.ResponseWriter, next http.Handler) {
 	ctx := p.r.Context()
 	defer p.releaseUnrenewedLeases()
 	d := p.check(ctx)
-	shown := p.layer.withEarlierLimits(*d, p.charges, p.fields)
-	p.fields.Set(w.Header(), &shown, time.Now())
+	p.setHeaderFields(w.Header(), d)
 	if !d.Allowed {
-		exposeHeadersToCORS(w.Header(), p.r)
-		p.deny(w, p.r, d)
+		p.writeDenial(w, d)
 		return
 	}
 	p.holdLeases(p.charges, func() {
@@ -75,14 +74,6 @@ func (p *requestCheck) checkAndRun(w http.ResponseWriter, next http.Handler) {
 	})
 }
 
-// writeUnavailable responds as to a request without a decision.
-func (p *requestCheck) writeUnavailable(w http.ResponseWriter) {
-	d := &Decision{Wait: time.Second}
-	p.fields.Set(w.Header(), d, time.Now())
-	exposeHeadersToCORS(w.Header(), p.r)
-	writeDenial(w, p.r, d)
-}
-
 // check charges the part of the request's cost that earlier layers have not charged, and returns the decision.
 func (p *requestCheck) check(ctx context.Context) *Decision {
 	p.charges = p.buildCharges()
@@ -91,7 +82,7 @@ func (p *requestCheck) check(ctx context.Context) *Decision {
 	d := Decision{Allowed: all.Allowed, Wait: time.Second}
 	if decided {
 		p.delay = all.Delay
-		d = p.buildDecision(ctx, &all, p.charges)
+		d = p.buildDecision(ctx, &all)
 	}
 	p.observe(p.r, &d, err)
 	if d.Allowed && decided {
@@ -149,7 +140,7 @@ func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, deci
 		if t := &p.charges[i]; t.covered == nil {
 			limits = append(limits, admit.Limit{
 				Policy: t.tiered, Key: t.id, Address: t.address, Cost: t.due,
-				Running: t.running, Held: t.running && t.due == 0, Fail: p.fail,
+				Running: t.running, Held: t.running && t.due == 0, Fail: p.fail, Response: &p.layer.response,
 			})
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // rateLimitHeaders are the header fields with which the middleware tells a caller about its limits.
 var rateLimitHeaders = [...]string{
 	"Retry-After", "Retry-After-Ms", "RateLimit", "RateLimit-Policy", "RateLimit-Limit", "RateLimit-Remaining", "RateLimit-Reset",
-	"X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset",
+	"X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", "X-RateLimit-Mode",
 }
 
 // exposeHeadersToCORS adds the rate limit headers to Access-Control-Expose-Headers, so that a cross-origin page can

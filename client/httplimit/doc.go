@@ -31,19 +31,23 @@
 //	Cache-Control: no-store
 //	Content-Type: application/problem+json
 //	Ratelimit: "api";r=0;t=1
-//	Ratelimit-Policy: "api";q=20
+//	Ratelimit-Policy: "api";q=20;w=12
 //	Retry-After: 1
 //
 //	{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Too many requests",
-//	"status":429,"detail":"You have reached your limit. Try again in 1 second.","violated-policies":["api"]}
+//	"status":429,"detail":"You have reached your limit. Try again in 1 second.","violated-policies":["api"],
+//	"allowed":false,"limits":[{"policy":"api","limit":20,"remaining":0,"reset_ms":12000,"granted":0,"reason":"quota"}]}
 //
-// [Fields] chooses other header fields, and [Refuse] writes another response.
+// The middleware sends CHECK, and copies the status, header fields and body from the server's reply, as the packages
+// for Python and Node do. [Fields] chooses other header fields, and [Refuse] writes another response.
 //
 // # What an allowed caller gets
 //
-// In RateLimit, t is the seconds until the next unit is available. For a named policy, a sliding window or a
-// sliding log, the middleware looks that up in a second round trip when no unit is left; before that, t is the
-// time until the whole limit is back. Only an inline limit has w in RateLimit-Policy.
+// In RateLimit, t is the seconds until the next unit is available.
+//
+// The middleware renders the response by itself for a request that this process decides, with [client.Options.Direct],
+// and if the user lacks +check. A named policy then has no w in RateLimit-Policy. Its t is the time until the whole
+// limit is back, until no unit is left.
 //
 // Under a leaky bucket, a request waits for its turn. If its context ends first, it gets status 503 and the
 // handler does not run.
@@ -72,7 +76,7 @@
 //
 // A request that meets the same client, policy and key in nested layers is charged once, at the highest cost, and takes
 // one lease. Under another tier it is checked again, but pays only the difference. Its response has one RateLimit item
-// for each policy, the latest.
+// for each counter, the latest.
 //
 // Layers identify a request by its context, its Header map and its RequestURI. A subrequest that differs in one of them pays
 // for itself. A handler that passes on its own request, or a shallow copy, pays again for each further time that it
@@ -110,10 +114,9 @@
 // the unknown policy lets the request pass. If it does not, nothing is charged.
 //
 // While the server replies, its failure modes take precedence. A limit can still deny a request if the server can
-// decide it, or if its policy has FAIL closed or FAIL local. When the server reports full memory, a lost shard or an
-// unknown outcome, the middleware gets that decision with CHECK, in a second round trip with its own Timeout. Only the
-// settings above apply if the user lacks +check, or with [client.Options.Direct]. If a request does not run, any
-// charges made under its request ID are cancelled.
+// decide it, or if its policy has FAIL closed or FAIL local. With full memory or a lost shard, only the settings above
+// apply if the user lacks +check, or with [client.Options.Direct]. If a request does not run, any charges made under its
+// request ID are cancelled.
 //
 // [client.Options.OnChange] is called when a few failures in a row open the circuit breaker, and when it closes.
 //

@@ -45,7 +45,7 @@ func TestADenialOutranksFullMemory(t *testing.T) {
 			"*7\r\n+key\r\n:1\r\n:100\r\n:0\r\n:0\r\n:0\r\n+error\r\n" +
 			"*7\r\n+ip\r\n:0\r\n:5\r\n:0\r\n:3000\r\n:3000\r\n+quota\r\n"
 	})
-	w := send(New(c, "key", sameKey, And("ip", sameKey))(respond(http.StatusOK)), "/")
+	w := send(New(c, "key", sameKey, And("ip", sameKey), Fields(RateLimit))(respond(http.StatusOK)), "/")
 	wantStatus(t, w, http.StatusTooManyRequests)
 	if got := w.Header().Get("RateLimit") + " " + w.Header().Get("Retry-After"); got != `"ip";r=0;t=3 3` {
 		t.Errorf("the fields are %s, want only those of the limit that was decided", got)
@@ -74,10 +74,10 @@ func TestARefundThatFailsIsLogged(t *testing.T) {
 	var out strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&out)
-	for limit, want := range map[string]int{"*6\r\n:1\r\n:9\r\n:8\r\n:0\r\n:600\r\n+ok\r\n": 1, "-CLUSTERDOWN no leader\r\n": 0} {
+	for limit, want := range map[string]int{"*5\r\n:200\r\n*0\r\n$0\r\n\r\n:0\r\n*1\r\n*7\r\n+key\r\n:1\r\n:9\r\n:8\r\n:0\r\n:600\r\n+ok\r\n": 1, "-CLUSTERDOWN no leader\r\n": 0} {
 		c := scripted(t, func(command string) string {
 			switch command {
-			case "LIMIT":
+			case "CHECK":
 				return limit
 			case "REFUND":
 				return "-NOPERM no\r\n"

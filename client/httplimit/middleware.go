@@ -20,17 +20,18 @@ type limit struct {
 }
 
 type middleware struct {
-	client   *client.Client
-	warnings *warnings
-	limits   []limit
-	inputs   keyInputs // merged from the keys of all limits
-	cost     func(*http.Request) int64
-	skip     func(*http.Request) bool
-	refund   func(status int) bool
-	fail     admit.Fail
-	fields   answer.Fields
-	deny     func(http.ResponseWriter, *http.Request, *Decision)
-	observe  func(*http.Request, *Decision, error)
+	client      *client.Client
+	warnings    *warnings
+	limits      []limit
+	inputs      keyInputs // merged from the keys of all limits
+	cost        func(*http.Request) int64
+	skip        func(*http.Request) bool
+	refund      func(status int) bool
+	fail        admit.Fail
+	fields      answer.Fields
+	choseFields bool                                                // the option Fields is given, so the server's choice of fields does not apply
+	refuse      func(http.ResponseWriter, *http.Request, *Decision) // may be nil
+	observe     func(*http.Request, *Decision, error)
 }
 
 func (m *middleware) addLimit(policy string, key Key, running bool) {
@@ -51,7 +52,7 @@ func (m *middleware) addLimit(policy string, key Key, running bool) {
 // as 10 s: the middleware renews the lease of a long request, and denied callers are told to come back after that
 // time.
 func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
-	m := &middleware{client: limits, warnings: warningsFor(limits), fields: RateLimit, deny: writeDenial, observe: new(errorLog).observe}
+	m := &middleware{client: limits, warnings: warningsFor(limits), fields: RateLimit, observe: new(errorLog).observe}
 	m.addLimit(policy, key, false)
 	for _, o := range options {
 		o(m)
@@ -64,13 +65,4 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })
 	}
-}
-
-func writeDenial(w http.ResponseWriter, _ *http.Request, d *Decision) {
-	status := d.Status()
-	if d.Mode() == "closed" { // no limit was checked, so none is named as violated
-		d = &Decision{Wait: d.Wait}
-	}
-	w.WriteHeader(status)
-	_, _ = w.Write(d.Problem(status)) // ignore the error: the caller may have disconnected
 }

@@ -1,18 +1,22 @@
 package httplimit
 
 import (
+	"net/http"
 	"slices"
+	"time"
 
 	"github.com/stint-dev/stint/client/internal/admit"
-	"github.com/stint-dev/stint/server/answer"
 )
 
 // sharesCharge reports whether two charges are for the same counter and come from nested layers, so that the
 // request pays only once. Layers that run sequentially or concurrently each run a handler, and are charged
 // separately.
 func (p *limitCharge) sharesCharge(other *limitCharge) bool {
-	sameCounter := p.id == other.id && p.base == other.base && p.owner.client == other.owner.client
-	return sameCounter && (p.layer.isWithin(other.layer) || other.layer.isWithin(p.layer))
+	return p.sharesCounter(other) && (p.layer.isWithin(other.layer) || other.layer.isWithin(p.layer))
+}
+
+func (p *limitCharge) sharesCounter(other *limitCharge) bool {
+	return p.id == other.id && p.base == other.base && p.owner.client == other.owner.client
 }
 
 // deductEarlierCharges reduces each charge by the units that earlier layers have charged, and marks the charges
@@ -99,21 +103,48 @@ func (v *layerContext) endLease(p *limitCharge) {
 	p.withdrawn, p.paid = true, 0
 }
 
-// withEarlierLimits adds the limits of earlier layers to d, because each layer overwrites the rate limit headers.
-// It omits limits that a later layer has checked again, and limits whose own layer is not configured to send these
-// headers.
-func (v *layerContext) withEarlierLimits(d Decision, charges []limitCharge, fields answer.Fields) Decision {
+// listLimitsOfAllLayers sets the fields RateLimit and RateLimit-Policy to the limits of the earlier layers, followed by
+// those of v, whose charges are given. A counter that was checked again has only its latest item. It does nothing in the
+// first layer.
+func (v *layerContext) listLimitsOfAllLayers(h http.Header, own []limitCharge) {
+	all := v.earlierCharges()
+	if len(all) == 0 {
+		return
+	}
+	for i := range own {
+		all = append(all, &own[i])
+	}
+	h.Del(stateFieldKey)
+	h.Del(policyFieldKey)
+	ofLayer := Decision{Allowed: true}
+	for i, p := range all {
+		isOutdated := slices.ContainsFunc(all[i+1:], func(later *limitCharge) bool { return later.listed && later.sharesCounter(p) })
+		if p.listed && !isOutdated {
+			ofLayer.Limits = append(ofLayer.Limits, *p.shown)
+		}
+		if i+1 == len(all) || all[i+1].layer != p.layer {
+			RateLimit.Each(&ofLayer, time.Time{}, func(name, items string) { appendToList(h, name, items) })
+			ofLayer.Limits = ofLayer.Limits[:0]
+		}
+	}
+}
+
+// earlierCharges returns the allowed charges of the request's other layers, the oldest first.
+func (v *layerContext) earlierCharges() (charges []*limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for e := v.latest; e != nil; e = e.earlier {
-		hidden := fields&^RetryAfterMs&^e.owner.fields != 0
-		replaced := slices.ContainsFunc(charges, func(p limitCharge) bool { return p.base == e.base })
-		for later := v.latest; later != e && !replaced; later = later.earlier {
-			replaced = later.base == e.base && (later.owner != e.owner || later.id == e.id)
-		}
-		if !hidden && !replaced {
-			d.Limits = slices.Insert(slices.Clip(d.Limits), 0, *e.shown)
+		if e.layer != v {
+			charges = append(charges, e)
 		}
 	}
-	return d
+	slices.Reverse(charges)
+	return charges
+}
+
+func appendToList(h http.Header, name, items string) {
+	if earlier := h.Get(name); earlier != "" {
+		items = earlier + ", " + items
+	}
+	h.Set(name, items)
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"unsafe"
+
+	"github.com/stint-dev/stint/client/internal/admit"
 )
 
 // layerContext is the context that one middleware layer attaches to a request, so that nested layers can find its
@@ -21,6 +23,7 @@ type layerContext struct {
 
 	admitted []*middleware // middleware entered directly from this layer (see markFirstEntry); guarded by mu
 
+	response  admit.Response // of this layer's check
 	passed    http.Request
 	chargeBuf [1]limitCharge
 	own       requestState // storage for requestState, used only in a request's outermost layer

@@ -87,14 +87,17 @@ const (
 	RetryAfterMs    = answer.RetryAfterMs    // retry-after-ms beside Retry-After, which some SDKs prefer
 )
 
-// Fields chooses header fields, such as RateLimit|XRateLimit, or 0 for none. By default it is RateLimit.
-func Fields(f answer.Fields) Option { return func(m *middleware) { m.fields = f } }
+// Fields chooses header fields, such as RateLimit|XRateLimit, or 0 for none. By default, the middleware sends
+// those that the server's --http-headers chooses, or RateLimit if it has no response from the server to copy.
+func Fields(f answer.Fields) Option {
+	return func(m *middleware) { m.fields, m.choseFields = f, true }
+}
 
 // Refuse sets the function that writes the response to a denied request, in place of a problem document. The header
 // fields are set already, and d.Status() is the status to send. Content-Type is application/problem+json, so change
 // it if you write another format.
 func Refuse(refuse func(w http.ResponseWriter, r *http.Request, d *Decision)) Option {
-	return func(m *middleware) { m.deny = refuse }
+	return func(m *middleware) { m.refuse = refuse }
 }
 
 // Observe calls a function with each decision, for logs and metrics. err is set if the check failed and no failure

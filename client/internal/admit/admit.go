@@ -12,6 +12,9 @@ type Limit struct {
 	Held        bool // the request already holds this limit's lease, and takes no second one
 	Fail        Fail // the same for all limits of a request
 
+	// Response is where Func stores the server's response. It is the same for all limits of a request, and may be nil.
+	Response *Response
+
 	// Address is the client address. If it is blocked, the request is denied whatever its key. Address is empty if
 	// the request has no address, or if it would equal Key.
 	Address string

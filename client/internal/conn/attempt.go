@@ -21,8 +21,6 @@ type Attempt struct {
 	// Unknown says that another node may have applied the command. The caller sets it in a failover.
 	Unknown bool
 
-	// Shared says that other calls were in the command's pipeline.
-	Shared bool
 	// skipped means that the node did not run the command, because an earlier command in the pipeline got
 	// CLUSTERDOWN.
 	skipped bool

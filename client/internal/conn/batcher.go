@@ -275,7 +275,6 @@ func (l *Link) sendBatch(calls []*batchedCall) {
 			err = nil
 		}
 		a := AttemptOf(value, err)
-		a.Shared = len(calls) > 1
 		l.recordAttempt(&a)
 		switch {
 		case reply.KindOf(a.Err) == reply.ClusterDown:

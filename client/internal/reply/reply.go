@@ -36,6 +36,7 @@ const (
 	TooOld Kind = "too_old" // a node lacks the command or the format level, or the server is not stint
 
 	CannotForce   Kind = "cannot_force"
+	NeedsID       Kind = "needs_id" // CHECK has named a concurrency policy without an ID
 	NeedsTLS      Kind = "needs_tls"
 	NoPermission  Kind = "no_permission"
 	OutOfMemory   Kind = "out_of_memory"
@@ -87,6 +88,9 @@ func KindOf(err error) Kind {
 		if hasAnyPrefix(text, entry.prefixes...) {
 			return entry.kind
 		}
+	}
+	if strings.HasPrefix(text, "ERR policy '") && strings.Contains(text, "' limits concurrency") {
+		return NeedsID
 	}
 	return Invalid
 }

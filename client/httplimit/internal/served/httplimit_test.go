@@ -119,6 +119,13 @@ func field(w *httptest.ResponseRecorder, name string) string {
 	return almostAnHour.ReplaceAllString(w.Header().Get(name), "3600")
 }
 
+var window = regexp.MustCompile(`;w=\d+`)
+
+// quotas is the field RateLimit-Policy without the windows, which only a server gives for a named policy.
+func quotas(w *httptest.ResponseRecorder) string {
+	return window.ReplaceAllString(w.Header().Get("RateLimit-Policy"), "")
+}
+
 func wantStatus(t *testing.T, w *httptest.ResponseRecorder, want int) {
 	t.Helper()
 	if w.Code != want {
@@ -140,11 +147,14 @@ func TestRefusal(t *testing.T) {
 		w = send(h, "/", "X-Api-Key", "alice")
 		wantStatus(t, w, http.StatusTooManyRequests)
 		for name, want := range map[string]string{
-			"Retry-After": "3600", "Cache-Control": "no-store", "Content-Type": "application/problem+json", "RateLimit-Policy": `"one";q=1`,
+			"Retry-After": "3600", "Cache-Control": "no-store", "Content-Type": "application/problem+json",
 		} {
 			if got := field(w, name); got != want {
 				t.Errorf("%s is %q, want %q", name, got, want)
 			}
+		}
+		if got := quotas(w); got != `"one";q=1` {
+			t.Errorf("RateLimit-Policy is %s", got)
 		}
 		var problem struct{ Detail string }
 		if err := json.Unmarshal(w.Body.Bytes(), &problem); err != nil || problem.Detail != "You have reached your limit. Try again in 60 minutes." {
@@ -305,7 +315,7 @@ func TestRunning(t *testing.T) {
 			wantStatus(t, send(h, "/inner"), http.StatusOK)
 		}
 		w := send(New(c, "one", Address(), AndRunning("running", Address()))(respond(http.StatusOK)), "/")
-		if got := w.Header().Get("RateLimit-Policy"); got != `"one";q=1, "running";q=1;qu="concurrent-requests"` {
+		if got := quotas(w); got != `"one";q=1, "running";q=1;qu="concurrent-requests"` {
 			t.Errorf("RateLimit-Policy is %s", got)
 		}
 	})

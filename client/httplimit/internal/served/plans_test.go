@@ -24,7 +24,7 @@ func TestTiers(t *testing.T) {
 		} {
 			w := send(New(c, step.word, key)(respond(http.StatusOK)), "/", "X-Api-Key", "alice")
 			wantStatus(t, w, step.status)
-			if field(w, "RateLimit-Policy") != step.policy || !strings.HasPrefix(field(w, "RateLimit"), step.state) {
+			if quotas(w) != step.policy || !strings.HasPrefix(field(w, "RateLimit"), step.state) {
 				t.Errorf("request %d has the header %v", i, w.Header())
 			}
 			if w.Code != http.StatusOK && !strings.Contains(w.Body.String(), `"violated-policies":["plans"]`) {
@@ -59,8 +59,8 @@ func TestPrepaidBalance(t *testing.T) {
 	wantStatus(t, send(h, "/", "X-Api-Key", "alice"), http.StatusOK)
 	last := send(h, "/", "X-Api-Key", "alice")
 	wantStatus(t, last, http.StatusOK)
-	if got := field(last, "RateLimit"); got != `"prepaid";r=0` {
-		t.Errorf("the last unit promises more: %s", got)
+	if got := field(last, "RateLimit"); !strings.HasPrefix(got, `"prepaid";r=0;`) {
+		t.Errorf("after the last unit, RateLimit is %s", got)
 	}
 	wantSpent()
 }

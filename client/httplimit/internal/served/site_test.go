@@ -25,7 +25,8 @@ type site struct {
 	log     bytes.Buffer
 }
 
-func newSite(t *testing.T, users string) *site {
+// newSite starts a server with the given lines of an ACL file, and values of --http-headers.
+func newSite(t *testing.T, users string, httpHeaders ...string) *site {
 	u := &site{t: t}
 	was := slog.Default()
 	slog.SetDefault(slog.New(slog.NewTextHandler(&u.log, nil)))
@@ -33,7 +34,7 @@ func newSite(t *testing.T, users string) *site {
 	acl := filepath.Join(t.TempDir(), "acl")
 	err := os.WriteFile(acl, []byte("user default on nopass ~* +@all\n"+users), 0o600)
 	if err == nil {
-		u.server, err = embedded.Start(t.Context(), embedded.Config{ACLFile: acl, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler)})
+		u.server, err = embedded.Start(t.Context(), embedded.Config{ACLFile: acl, HTTPHeaders: httpHeaders, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler)})
 	}
 	if err != nil {
 		t.Fatal(err)

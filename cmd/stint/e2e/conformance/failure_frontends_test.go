@@ -52,15 +52,10 @@ var pairFrontEnds = []pairFrontEnd{
 	{name: "/v1/check with an ID", behaviour: ofV1Check, send: sendV1Check(withID)},
 	{name: "/check", send: sendGatewayCheck, keyPrefix: func(policy string) string { return "header:" + keyHeader(policy) + "=" }},
 	{name: "Envoy", send: sendEnvoy, keyPrefix: func(policy string) string { return "pairs," + policy + "=" }},
-	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true, limitAllFirst: true}, send: sendGoMiddleware(stint.Error)},
-	{name: "Go middleware in mode Open", behaviour: behaviour{resp: true, failsOpen: true, cancels: true, limitAllFirst: true}, send: sendGoMiddleware(stint.Open)},
-	{name: "Go middleware in mode Policy", behaviour: ofByPolicy.withLimitAllFirst(), prepareCell: requireInGo, send: sendToInstance},
+	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true}, send: sendGoMiddleware(stint.Error)},
+	{name: "Go middleware in mode Open", behaviour: ofFailOpen, send: sendGoMiddleware(stint.Open)},
+	{name: "Go middleware in mode Policy", behaviour: ofByPolicy, prepareCell: requireInGo, send: sendToInstance},
 	{name: "Go Reserve", behaviour: behaviour{atomic: true, cancels: true}, send: sendGoReserve, pairs: chargedInVain},
-}
-
-func (b behaviour) withLimitAllFirst() behaviour {
-	b.limitAllFirst = true
-	return b
 }
 
 func withoutID(int) string      { return "" }
@@ -294,7 +289,7 @@ func (g goInstance) sendRequest(both [2]check) outcome { return g.sendLimits(bot
 
 func (g goInstance) sendLimits(limits ...check) outcome {
 	keyOf := func(k check) httplimit.Key { return func(*http.Request) string { return k.Key } }
-	var byMode string // the middleware has no header for it
+	var byMode string // the client's own failure mode has no header
 	options := []httplimit.Option{httplimit.Observe(func(_ *http.Request, d *httplimit.Decision, _ error) { byMode = d.Mode() })}
 	for _, k := range limits[1:] {
 		options = append(options, httplimit.And(k.Policy, keyOf(k)))

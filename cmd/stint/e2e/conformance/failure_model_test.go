@@ -38,9 +38,6 @@ type behaviour struct {
 	failsOpen   bool // the request runs after an error
 	byPolicy    bool // it knows the policies, and fails open unless one of them is closed or local
 	cancels     bool // a request that does not run is cancelled by its ID
-	// limitAllFirst: the first attempt is a LIMITALL. After a lost reply, only a caller that fails open asks whether a
-	// failure mode denies.
-	limitAllFirst bool
 }
 
 // modelLimit is one of the two limits of a request.
@@ -116,7 +113,7 @@ func (m *model) request() outcome {
 // requestWithLostReply: the store decides each request exactly once, however often it is sent, and nobody learns how.
 func (m *model) requestWithLostReply(closed, fails bool) (o outcome) {
 	switch {
-	case m.atomic || (m.limitAllFirst && !m.failsOpen):
+	case m.atomic:
 		o = m.fail(true)
 	case closed:
 		o = deniedClosed

@@ -2,7 +2,6 @@ package httplimit
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/client"
@@ -12,30 +11,46 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
-// buildDecision converts the client's results into the Decision from which the response headers are written.
-func (m *middleware) buildDecision(ctx context.Context, all *client.Result, charges []limitCharge) Decision {
-	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(charges))}
-	for i := range charges {
-		p, l := &charges[i], &d.Limits[i]
-		p.shown = l
-		if p.covered != nil {
-			*l = *p.covered
+// buildDecision converts the results of the request's charges into a Decision.
+func (p *requestCheck) buildDecision(ctx context.Context, all *client.Result) Decision {
+	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(p.charges))}
+	rendered := renderedLimits{states: p.layer.response.Field(stateField), policies: p.layer.response.Field(policyField)}
+	rendersCounts := !p.copiesServerFields() && p.fields&^RetryAfterMs != 0
+	listsLimits := p.fields&RateLimit != 0 && (rendersCounts || rendered.states != "")
+	for i := range p.charges {
+		charge, l := &p.charges[i], &d.Limits[i]
+		charge.shown = l
+		if charge.covered != nil {
+			*l = *charge.covered
 			continue
 		}
-		*l = p.toHeaderLimit()
-		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNextUnitLookup(l) {
-			if next, err := m.client.NextUnit(ctx, p.tiered, p.id); err == nil { // an error is ignored, because l.Reset is a safe upper bound
-				l.Next = min(max(next, time.Millisecond), l.Reset)
-				l.Lifetime = next == client.Never // Never means that the prepaid balance (GrantKept) is spent
-			}
+		*l, charge.listed = charge.toHeaderLimit(), listsLimits
+		switch {
+		case rendered.states != "":
+			rendered.describeLimit(l, p.charges[:i])
+		case d.Allowed && rendersCounts && charge.needsNextUnitLookup(l):
+			p.lookUpNextUnit(ctx, charge)
 		}
 	}
 	return d
 }
 
+func (p *requestCheck) lookUpNextUnit(ctx context.Context, charge *limitCharge) {
+	next, err := p.client.NextUnit(ctx, charge.tiered, charge.id)
+	if err != nil { // Reset stays as a safe upper bound
+		return
+	}
+	l := charge.shown
+	l.Next = min(max(next, time.Millisecond), l.Reset)
+	l.Lifetime = next == client.Never // Never means that the prepaid balance (GrantKept) is spent
+}
+
 func (p *limitCharge) toHeaderLimit() answer.Limit {
 	r := &p.result
-	name, _, _ := strings.Cut(p.base, ":") // an inline limit is named after its algorithm
+	name := p.base
+	if p.inline != nil {
+		name = p.inline.Title()
+	}
 	if r.Reason == admit.ReasonUnknownPolicy {
 		return answer.Limit{Name: name, Allowed: true, Reason: "open"}
 	}
@@ -55,7 +70,7 @@ func (p *limitCharge) toHeaderLimit() answer.Limit {
 	if r.Reason == "error" { // omit an undecided limit from the headers
 		l.Quota = 0
 	}
-	if p.running {
+	if p.running || r.Lease != "" {
 		l.Unit = policy.ConcurrentRequests
 	}
 	return l

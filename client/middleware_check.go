@@ -1,0 +1,163 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/client/internal/admit"
+	"github.com/stint-dev/stint/client/internal/reply"
+)
+
+// checkProbeInterval is how long the client stops sending CHECK after the server has denied the user that command.
+const checkProbeInterval = 10 * time.Second
+
+// sendAdmission sends a middleware's requests as CHECK, which renders the HTTP response, and still enforces the limits
+// that work if others cannot be decided. A user without that permission gets the given command, LIMIT or LIMITALL. id is
+// the ID of the requests' leases, or "".
+func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string) outcome {
+	if time.Since(c.epoch) >= time.Duration(c.noCheckUntil.Load()) {
+		o := c.sendCHECK(ctx, requests, id)
+		if !errors.Is(o.err, ErrNoPermission) || o.unknown {
+			return o
+		}
+		c.noCheckUntil.Store(int64(time.Since(c.epoch) + checkProbeInterval))
+	}
+	if c.retry > 0 {
+		return c.checkWithIDs(ctx, command, requests, id)
+	}
+	return c.sendCheck(ctx, 0, command, requests)
+}
+
+// sendCHECK sends the requests as CHECK, and converts the reply to LIMITALL's format.
+func (c *Client) sendCHECK(ctx context.Context, requests []Request, id string) (o outcome) {
+	if c.retry > 0 || id != "" {
+		o = c.checkWithIDs(ctx, "CHECK", requests, id)
+	} else {
+		o = c.sendCHECKWithoutRetries(ctx, requests)
+	}
+	o.partial = errors.Is(o.err, ErrOOM) && len(requests) > 1
+	modes := fieldAt[[]any](o.reply, 5)
+	for i := range min(len(modes), len(requests)) {
+		mode, _ := modes[i].(string)
+		c.recordFailureMode(requests[i].q.policy, mode)
+	}
+	if o.err == nil {
+		o.err = o.decodeCHECK()
+	}
+	return o
+}
+
+// sendCHECKWithoutRetries sends an ID only for a concurrency policy, which needs one. A receipt costs the server several
+// times as much as the check itself, and a sidecar cannot decide a request with an ID from its loans.
+func (c *Client) sendCHECKWithoutRetries(ctx context.Context, requests []Request) outcome {
+	needsID := slices.ContainsFunc(requests, func(r Request) bool {
+		_, found := c.leasePolicies.Load(withoutTier(r.q.policy))
+		return found
+	})
+	if !needsID {
+		o := c.sendCheck(ctx, 0, "CHECK", requests)
+		if reply.KindOf(o.err) != reply.NeedsID {
+			return o
+		}
+	}
+	o := c.checkWithIDs(ctx, "CHECK", requests, "")
+	rows := fieldAt[[]any](o.reply, 4)
+	for i := range min(len(rows), len(requests)) {
+		name := withoutTier(requests[i].q.policy)
+		if row, _ := rows[i].([]any); len(row) > 0 && isLeaseReply(row[1:]) {
+			c.leasePolicies.Store(name, nil)
+		} else {
+			c.leasePolicies.Delete(name)
+		}
+	}
+	return o
+}
+
+// buildCHECK returns the name and arguments of CHECK for requests that share their ID, if they have one.
+func buildCHECK(requests []Request) []any {
+	args := append(make([]any, 0, 9+3*len(requests)), "CHECK")
+	for i := range requests {
+		q := &requests[i].q
+		args = append(args, q.policy, q.key, q.cost)
+	}
+	id := requests[0].q.id
+	if id != "" {
+		args = append(args, "ID", id)
+	}
+	args = mergeSharedOptions(requests).withoutUnusedTTL(id != "").appendSharedOptions(args)
+	args = appendUnlessBlocked(args, firstAddress(requests))
+	if requests[0].q.failMode == Policy { // so that an edit applies with the next request, and not only with the next probe
+		args = append(args, "WITH", "MODES")
+	}
+	return args
+}
+
+// decodeCHECK converts o.reply from CHECK's format to LIMITALL's, and keeps the HTTP response in o.response.
+func (o *outcome) decodeCHECK() error {
+	fields, _ := o.reply.([]any)
+	o.rows = fieldAt[[]any](o.reply, 4)
+	if o.rows == nil {
+		return errUnexpectedReply
+	}
+	status, headers := fieldAt[int64](o.reply, 0), fieldAt[[]any](o.reply, 1)
+	o.response = admit.Response{Status: int(status), Fields: make([]string, len(headers)&^1), Body: fieldAt[string](o.reply, 2)}
+	for i := range o.response.Fields {
+		o.response.Fields[i], _ = headers[i].(string)
+	}
+	allowed, firstDenied := int64(1), -1
+	if status != http.StatusOK {
+		allowed, firstDenied = 0, slices.IndexFunc(o.rows, rowDenies)
+	}
+	o.reply = []any{allowed, int64(firstDenied), fields[3], o.rows}
+	if status == http.StatusServiceUnavailable {
+		var problem struct{ Code string }
+		_ = json.Unmarshal([]byte(o.response.Body), &problem) // the request is denied even if the body is malformed
+		o.unknown = o.unknown || problem.Code == "outcome_unknown"
+	}
+	return nil
+}
+
+func rowDenies(row any) bool {
+	_, allowed, err := readIntegers(row, 1, 1)
+	return err == nil && allowed[0] == 0
+}
+
+// isOverruled reports whether a cached block has replaced a row of the server's failure mode, which outdates the server's
+// response.
+func isOverruled(rows []any, each []Result) bool {
+	for i, row := range rows {
+		if isFailureModeReason(fieldAt[string](row, 1+reasonField)) && !isFailureModeReason(each[i].Reason) {
+			return true
+		}
+	}
+	return false
+}
+
+// attributeBlocks finds out whether each block in the rows of a reply to CHECK is on the key or on the address, so that
+// the right one stays denied in an outage. The row of a blocked address gets the reason that LIMITALL gives it.
+func (c *Client) attributeBlocks(ctx context.Context, requests []Request, rows []any) {
+	for i := range min(len(rows), len(requests)) {
+		q := &requests[i].q
+		if q.address == "" || fieldAt[string](rows[i], 1+reasonField) != "blocked" {
+			continue
+		}
+		q.blockIsAmbiguous = true
+		known, isCached := c.findCachedBlock(&checkParams{policy: q.policy, key: q.key})
+		if isCached && known.Reason == "blocked" {
+			continue
+		}
+		peek, err := c.sendUncounted(ctx, "LIMIT", q.policy, q.key, "0", "PEEK")
+		reason := fieldAt[string](peek, reasonField)
+		if err != nil || isFailureModeReason(reason) {
+			continue
+		}
+		q.blockIsAmbiguous = false
+		if reason != "blocked" {
+			rows[i].([]any)[1+reasonField] = reasonAddress
+		}
+	}
+}
