@@ -27,8 +27,7 @@ type Key struct {
 }
 
 // keyStatus is the state of a stored key, in increasing order of precedence. A request uses the legacy key only if
-// its status is higher than the current key's. Package httplimit has a similar order, but also ranks a network's
-// override: see its parseKeyStatus.
+// its status is higher than the current key's.
 type keyStatus uint8
 
 const (
