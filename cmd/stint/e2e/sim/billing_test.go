@@ -201,16 +201,18 @@ func settleHTTP(c *caller, n *harness.Node, j *job) (bool, error) {
 	return got.Settled, err
 }
 
-func (j *job) requests(cost int64) []client.Request {
-	return []client.Request{client.For("budget", j.customer, client.Cost(cost)), client.For("meter", j.customer, client.Cost(cost))}
+func (j *job) requests(cost int64, options ...client.Option) []client.Request {
+	options = append(options, client.Cost(cost))
+	return []client.Request{client.For("budget", j.customer, options...), client.For("meter", j.customer, options...)}
 }
 
+// reserveGo calls LimitAll, because Reserve would sleep for the months by which a leaky meter delays a job.
 func reserveGo(c *caller, _ *harness.Node, j *job) ([]string, error) {
-	r, err := c.goClient.Reserve(context.Background(), j.requests(j.estimate), client.ID(j.id), client.TTL(24*time.Hour))
+	_, each, err := c.goClient.LimitAll(context.Background(), j.requests(j.estimate, client.ID(j.id), client.TTL(24*time.Hour))...)
 	if err != nil {
 		return nil, err
 	}
-	return []string{r.Each[0].Reason, r.Each[1].Reason}, nil
+	return []string{each[0].Reason, each[1].Reason}, nil
 }
 
 func settleGo(c *caller, _ *harness.Node, j *job) (bool, error) {
