@@ -66,7 +66,12 @@ func (m Mode) String() string {
 }
 
 // modeOf returns the mode that applies to a check, which is never unset.
-func (c *Client) modeOf(q *checkParams) Mode { return cmp.Or(q.failMode, c.mode, Error) }
+func (c *Client) modeOf(q *checkParams) Mode {
+	if c.local != nil && c.local.noServer { // this process decides, so there is no outage for httplimit.Fail
+		return Local
+	}
+	return cmp.Or(q.failMode, c.mode, Error)
+}
 
 // failsOpen reports whether the mode can allow a request that the server has not decided.
 func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }

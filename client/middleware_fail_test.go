@@ -54,3 +54,24 @@ func TestKnownBlocksHoldInEveryMiddleware(t *testing.T) {
 		}
 	}
 }
+
+func TestFailDoesNotApplyWithoutAServer(t *testing.T) {
+	for _, fail := range []admit.Fail{admit.FailOpen, admit.FailClosed} {
+		for _, policies := range [][]string{{"a"}, {"a", "b"}} {
+			c, err := New(Options{Mode: Local, Policies: map[string]string{"a": "1 1/d", "b": "9 1/d"}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			var limits []admit.Limit
+			for _, policy := range policies {
+				limits = append(limits, admit.Limit{Policy: policy, Key: "k", Cost: 1, Fail: fail})
+			}
+			for _, want := range []bool{true, false} {
+				if all, _, _, err := c.admit(t.Context(), limits); all.Allowed != want || err != nil {
+					t.Errorf("fail %d, policies %q: admit = %+v, %v", fail, policies, all, err)
+				}
+			}
+		}
+	}
+}
