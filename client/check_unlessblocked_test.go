@@ -8,6 +8,8 @@ import (
 	"github.com/stint-dev/stint/client/internal/admit"
 )
 
+const noLimit = failure("NOPERM User app has no permissions to run the 'limit' command")
+
 var (
 	keyFromAddress = []admit.Limit{{Policy: "key", Key: "k", Cost: 1, Address: "192.0.2.1"}}
 	blockedReply   = checkReply(429, "{}", []any{"p", 0, 5, 0, -1, -1, "blocked"})
@@ -58,12 +60,14 @@ func TestTheReplySaysWhoseBlockToRemember(t *testing.T) {
 		replies []any
 		want    string // of the check, and in an outage: of the key from elsewhere, of another key from the address
 	}{
-		"the key":            {[]any{blockedReply, denial("blocked")}, "blocked blocked open"},
-		"the address":        {[]any{blockedReply, allowedByPolicy}, "blocked open blocked"},
-		"a failed peek":      {[]any{blockedReply, noQuorum}, "blocked open open"},
-		"an undecided peek":  {[]any{blockedReply, denial("closed")}, "blocked open open"},
-		"LIMIT, the key":     {[]any{noCheck, denial("blocked")}, "blocked blocked open"},
-		"LIMIT, the address": {[]any{noCheck, denial("address")}, "blocked open blocked"},
+		"the key":               {[]any{blockedReply, denial("blocked")}, "blocked blocked open"},
+		"the address":           {[]any{blockedReply, allowedByPolicy}, "blocked open blocked"},
+		"a failed peek":         {[]any{blockedReply, noQuorum}, "blocked open open"},
+		"an undecided peek":     {[]any{blockedReply, denial("closed")}, "blocked open open"},
+		"no LIMIT, the key":     {[]any{blockedReply, noLimit, blockedReply}, "blocked blocked open"},
+		"no LIMIT, the address": {[]any{blockedReply, noLimit, checkReply(200, "", limitRow(1, "ok"))}, "blocked open blocked"},
+		"LIMIT, the key":        {[]any{noCheck, denial("blocked")}, "blocked blocked open"},
+		"LIMIT, the address":    {[]any{noCheck, denial("address")}, "blocked open blocked"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, Options{Mode: Open}, inTurn(append(c.replies, noQuorum)...), func(t *testing.T, _ *fake, client *Client) {
@@ -80,13 +84,44 @@ func TestTheReplySaysWhoseBlockToRemember(t *testing.T) {
 	}
 }
 
-func TestAKeyThatIsKnownToBeBlockedNeedsNoPeek(t *testing.T) {
-	replies := byCommand(map[string]any{"CHECK": blockedReply, "LIMIT": []any{0, 5, 0, -1, -1, "blocked"}})
-	bubble(t, Options{Mode: Error}, replies, func(t *testing.T, f *fake, c *Client) {
-		for range 2 {
-			_, _, _, _ = c.admit(t.Context(), keyFromAddress)
-		}
-		const check = "CHECK key k 1 UNLESSBLOCKED 192.0.2.1"
-		wantCommands(t, f, check, "LIMIT key k 0 PEEK", check)
-	})
+func TestAKnownBlockNeedsNoPeek(t *testing.T) {
+	for name, peek := range map[string]any{"of the key": []any{0, 5, 0, -1, -1, "blocked"}, "of the address": allowedByPolicy} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, Options{Mode: Error}, byCommand(map[string]any{"CHECK": blockedReply, "LIMIT": peek}), func(t *testing.T, f *fake, c *Client) {
+				for range 2 {
+					_, _, _, _ = c.admit(t.Context(), keyFromAddress)
+				}
+				const check = "CHECK key k 1 UNLESSBLOCKED 192.0.2.1"
+				wantCommands(t, f, check, "LIMIT key k 0 PEEK", check)
+			})
+		})
+	}
+}
+
+func TestAKnownBlockFollowsAnEdit(t *testing.T) {
+	blockedFor := func(d time.Duration) []any {
+		return []any{"key", 0, 5, 0, int(d.Milliseconds()), int(d.Milliseconds()), "blocked"}
+	}
+	for name, x := range map[string]struct {
+		check, peek []any
+		after       time.Duration
+		want        string
+	}{
+		"extended":                       {blockedFor(3 * time.Hour), blockedFor(3 * time.Hour)[1:], 2 * time.Hour, "blocked"},
+		"shortened":                      {blockedFor(time.Minute), blockedFor(time.Minute)[1:], 2 * time.Minute, "open"},
+		"ended beside a blocked address": {blockedFor(3 * time.Hour), allowedByPolicy, 0, "open"},
+	} {
+		first := blockedFor(time.Hour)
+		replies := inTurn(checkReply(429, "{}", first), first[1:], checkReply(429, "{}", x.check), x.peek)
+		bubble(t, Options{Mode: Open}, replies, func(t *testing.T, f *fake, c *Client) {
+			for range 2 {
+				_, _, _, _ = c.admit(t.Context(), keyFromAddress)
+			}
+			f.set(false, always(noQuorum))
+			time.Sleep(x.after)
+			if r, err := c.Limit(t.Context(), "key", "k"); r.Reason != x.want {
+				t.Errorf("%s: in an outage, the key gets %+v, %v", name, r, err)
+			}
+		})
+	}
 }

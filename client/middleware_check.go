@@ -136,28 +136,3 @@ func isOverruled(rows []any, each []Result) bool {
 	}
 	return false
 }
-
-// attributeBlocks finds out whether each block in the rows of a reply to CHECK is on the key or on the address, so that
-// the right one stays denied in an outage. The row of a blocked address gets the reason that LIMITALL gives it.
-func (c *Client) attributeBlocks(ctx context.Context, requests []Request, rows []any) {
-	for i := range min(len(rows), len(requests)) {
-		q := &requests[i].q
-		if q.address == "" || fieldAt[string](rows[i], 1+reasonField) != "blocked" {
-			continue
-		}
-		q.blockIsAmbiguous = true
-		known, isCached := c.findCachedBlock(&checkParams{policy: q.policy, key: q.key})
-		if isCached && known.Reason == "blocked" {
-			continue
-		}
-		peek, err := c.sendUncounted(ctx, "LIMIT", q.policy, q.key, "0", "PEEK")
-		reason := fieldAt[string](peek, reasonField)
-		if err != nil || isFailureModeReason(reason) {
-			continue
-		}
-		q.blockIsAmbiguous = false
-		if reason != "blocked" {
-			rows[i].([]any)[1+reasonField] = reasonAddress
-		}
-	}
-}

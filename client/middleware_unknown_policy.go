@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"slices"
 
@@ -45,17 +46,25 @@ func (c *Client) findUnknownPolicies(ctx context.Context, limits []admit.Limit) 
 	}
 	isUnknown := make([]bool, len(limits))
 	runConcurrently(len(limits), func(i int) {
-		isUnknown[i] = errors.Is(c.probePolicy(ctx, &limits[i]), ErrUnknownPolicy)
+		// The request's own key needs no other shard or key permission than the request itself.
+		_, err := c.probeLimit(ctx, limits[i].Policy, limits[i].Key)
+		isUnknown[i] = errors.Is(err, ErrUnknownPolicy)
 	})
 	return isUnknown
 }
 
-// probePolicy peeks at a limit at a cost of 0. It uses the request's own key, so that it needs no other shard or
-// key permission than the request itself.
-func (c *Client) probePolicy(ctx context.Context, l *admit.Limit) error {
+// probeLimit returns the reason that a key gets at a cost of 0. It peeks, which stores nothing and counts in no
+// statistics, unless the user may only send CHECK.
+func (c *Client) probeLimit(ctx context.Context, policy, key string) (reason string, err error) {
 	if c.local != nil && c.local.noServer {
-		_, err := c.local.resolvePolicy(&checkParams{policy: l.Policy})
-		return err
+		_, err := c.local.resolvePolicy(&checkParams{policy: policy})
+		return "", err
 	}
-	return c.doWithRetries(ctx, 0, "LIMIT", l.Policy, l.Key, 0, "PEEK").err
+	o := c.doWithRetries(ctx, 0, "LIMIT", policy, key, 0, "PEEK")
+	if !errors.Is(o.err, ErrNoPermission) {
+		return fieldAt[string](o.reply, reasonField), o.err
+	}
+	o = c.doWithRetries(ctx, 0, "CHECK", policy, key, 0, "ID", rand.Text(), "TTL", "1s") // a concurrency policy needs an ID
+	row := fieldAt[any](fieldAt[any](o.reply, 4), 0)
+	return fieldAt[string](row, 1+reasonField), o.err
 }

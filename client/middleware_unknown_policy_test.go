@@ -45,6 +45,23 @@ func TestAnUnknownPolicyLiftsNoOtherLimit(t *testing.T) {
 	}
 }
 
+func TestAUserWithOnlyCHECKFindsTheUnknownPolicy(t *testing.T) {
+	answer := func(args []string) any {
+		switch {
+		case args[0] != "CHECK":
+			return noLimit
+		case slices.Contains(args, "typo"):
+			return unknownPolicy
+		}
+		return checkReply(200, "", limitRow(1, "ok"))
+	}
+	bubble(t, Options{}, answer, func(t *testing.T, _ *fake, c *Client) {
+		if all, each, _, err := c.admit(t.Context(), withTypo); !all.Allowed || len(each) != 2 || !errors.Is(err, ErrUnknownPolicy) {
+			t.Errorf("admit = %+v, %+v, %v", all, each, err)
+		}
+	})
+}
+
 func TestAPolicyThatIsCreatedDuringTheRequestApplies(t *testing.T) {
 	ok := limitRow(1, "ok")
 	replies := inTurn(unknownPolicy, ok[1:], ok[1:], checkReply(429, "{}", limitRow(0, "quota"), ok))
