@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -158,12 +157,6 @@ func TestShortWaitsInALongOutageDoNotFillTheSettlementQueue(t *testing.T) {
 }
 
 func TestWaitersOnAThousandKeysStayWithinTheBudget(t *testing.T) {
-	// go-redis keeps the timers of waits for a connection in a sync.Pool, and a timer must not leave its bubble.
-	dropPooledTimers := func() {
-		runtime.GC()
-		runtime.GC()
-	}
-	defer dropPooledTimers()
 	for name, x := range map[string]struct {
 		call   string
 		server func([]string) any
@@ -173,8 +166,8 @@ func TestWaitersOnAThousandKeysStayWithinTheBudget(t *testing.T) {
 		"turns in a failover":       {"Wait", always(lostShard)},
 		"turns under the mode open": {"Wait", failOpen},
 	} {
-		dropPooledTimers()
 		bubble(t, Options{Retry: 5 * time.Second}, x.server, func(t *testing.T, f *fake, c *Client) {
+			isolatePooledTimers(t)
 			watchLosses(t)
 			var callers sync.WaitGroup
 			for i := range 1000 {

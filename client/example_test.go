@@ -14,10 +14,10 @@ import (
 // the limit, here one of four.
 func Example() {
 	limits, err := client.New(client.Options{
-		// No Retry, because each check would wait for the server first. Most programs set Retry: 5 * time.Second.
 		Addrs:     []string{"127.0.0.1:1"},
 		Mode:      client.Local,
 		Instances: 4,
+		Retry:     -1, // by default, the first check of an outage waits 5 s for the server
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -39,7 +39,7 @@ func Example() {
 
 // A job that may wait asks until it is its turn, but not for longer than a minute.
 func ExampleWait() {
-	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs and Retry
+	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs
 		"imports": "10 1/s",
 	}})
 	if err != nil {
@@ -58,7 +58,7 @@ func ExampleWait() {
 //
 //	POLICY SET exports concurrency 3 30s
 func ExampleClient_Lease() {
-	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:6390"}, Retry: 5 * time.Second})
+	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:6390"}})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func ExampleClient_Lease() {
 
 // At most three reports are made at a time. With a server, that holds for all processes together.
 func ExampleClient_Hold() {
-	limits, err := client.New(client.Options{Mode: client.Local}) // with a server: Addrs and Retry
+	limits, err := client.New(client.Options{Mode: client.Local}) // with a server: Addrs
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func ExampleClient_Hold() {
 
 // An answer of a language model costs as many tokens as it has. An estimate is reserved first, and settled afterwards.
 func ExampleClient_Reserve() {
-	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs and Retry
+	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs
 		"tokens":  "10000 1/h",
 		"streams": "concurrency 4 10m",
 	}})
@@ -131,9 +131,9 @@ func ExampleClient_Reserve() {
 	// 9100 afterwards
 }
 
-// A stream keeps its slot for longer than the policy's 5 seconds, because Hold renews the lease.
+// A reservation renews its lease by itself. Hold stops the stream if that lease is lost.
 func ExampleReservation_Hold() {
-	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs and Retry
+	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs
 		"tokens":  "10000 1/h",
 		"streams": "concurrency 5 5s",
 	}})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -239,6 +240,17 @@ func bubbleWithRetries(t *testing.T, o Options, answer func([]string) any, test 
 		}()
 		test(t, f, c)
 	})
+}
+
+// isolatePooledTimers must be called in each bubble whose calls can wait for a connection of the pool. go-redis keeps the
+// timers of those waits in a global sync.Pool, and the process crashes if a timer is used outside its own bubble.
+func isolatePooledTimers(t *testing.T) {
+	emptyPools := func() {
+		runtime.GC()
+		runtime.GC() // the first collection only moves a pool's items to its victim cache
+	}
+	emptyPools()
+	t.Cleanup(emptyPools)
 }
 
 // throttle is the question of most tests.

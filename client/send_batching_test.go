@@ -183,6 +183,7 @@ func TestFrozenServerIsNoOverload(t *testing.T) {
 
 func TestWaitForOwnPoolOpensNoBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		isolatePooledTimers(t)
 		f := newFake(t, always(late(30*time.Millisecond)))
 		r := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", Dialer: f.dial, DialerRetries: 1, PoolSize: 1, ContextTimeoutEnabled: true, DisableIdentity: true})
 		defer r.Close()

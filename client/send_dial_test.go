@@ -83,6 +83,7 @@ func TestTLSAndUnixSockets(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			test.o.Timeout = 10 * time.Second // a slow machine is no failure
 			test.o.Mode = Policy              // which takes a wrong certificate for no outage
+			test.o.Retry = -1
 			c, err := New(test.o)
 			if err != nil {
 				t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -96,13 +95,6 @@ func TestEachStageWaitsForTimeout(t *testing.T) {
 }
 
 func TestSlowRepliesArriveWithinALongTimeout(t *testing.T) {
-	// go-redis keeps the timers of waits for a connection in a sync.Pool, and a timer must not leave its bubble.
-	dropPooledTimers := func() {
-		runtime.GC()
-		runtime.GC()
-	}
-	dropPooledTimers()
-	defer dropPooledTimers()
 	for name, test := range map[string]struct {
 		key   string
 		calls int
@@ -112,6 +104,7 @@ func TestSlowRepliesArriveWithinALongTimeout(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, Options{Timeout: 2 * time.Minute}, always(late(40*time.Second)), func(t *testing.T, _ *fake, c *Client) {
+				isolatePooledTimers(t)
 				var callers sync.WaitGroup
 				for range test.calls {
 					callers.Go(func() {
