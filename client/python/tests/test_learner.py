@@ -19,7 +19,8 @@ from test_open import until
 from test_timing import decision, row
 
 import stint
-from stint import asgi
+from stint import asgi, wsgi
+from stint._calls import learner
 from stint._calls.learner import BATCH, Prober
 from stint._calls.modes import MAX_WATCHED, FailureModeCache, WatchedPolicies
 
@@ -166,6 +167,20 @@ def test_a_process_exits_in_silence_while_its_server_hangs() -> None:
         url = f"127.0.0.1:{silent.getsockname()[1]}"
         done = subprocess.run([sys.executable, "-W", "error", "-c", program, url], capture_output=True, timeout=30)
     assert (done.returncode, done.stderr) == (0, b"")
+
+
+def test_only_the_first_of_several_forks_waits_for_a_server_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(learner, "RETRY_INTERVAL", 60.0)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        limiter = stint.Limiter(f"127.0.0.1:{silent.getsockname()[1]}")
+        wsgi.RateLimitMiddleware(None, limiter, "login")
+        silent.settimeout(10)
+        with limiter, silent.accept()[0]:
+            limiter._learner.stop_for_fork(deadline=0.0)
+            limiter._learner.restart_after_fork(in_parent=True)
+            silent.settimeout(0.2)
+            with pytest.raises(TimeoutError):  # no dial, which the next fork would have to wait for
+                silent.accept()
 
 
 APPLICATION = """

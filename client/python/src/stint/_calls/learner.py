@@ -44,13 +44,14 @@ class ModeLearner:
         self._nodes = nodes
         self._threads: dict[int, _ProbeThread] = {}  # by process ID
         self._stopped_for_fork = False
+        self._paused_until = -math.inf  # after a fork, the parent sends no probe before this time
 
     def __del__(self) -> None:
         for thread in self._threads.values():
             thread.stop()
 
-    def start(self) -> None:
-        """Starts the thread, or has it probe the new policies at once."""
+    def start(self, delay: float = 0.0) -> None:
+        """Starts the thread, which first sleeps for `delay` seconds, or has it probe the new policies at once."""
         thread = self._threads.get(os.getpid())
         if thread is not None:
             thread.wake()
@@ -58,7 +59,7 @@ class ModeLearner:
         thread = _ProbeThread(Prober(self._nodes, self.modes, self.watched, clock))
         if self._threads.setdefault(os.getpid(), thread) is thread:
             _learners.add(self)
-            if not thread.start():
+            if not thread.start(delay):
                 self.stop()
 
     def resume(self, pid: int) -> None:
@@ -78,10 +79,18 @@ class ModeLearner:
             self._stopped_for_fork = True
             thread.join(max(deadline - clock(), 0.0))
 
-    def restart_after_fork(self) -> None:
-        if self._stopped_for_fork:
-            self._stopped_for_fork = False
-            self.start()
+    def restart_after_fork(self, in_parent: bool) -> None:
+        """The parent pauses, or each fork of a pool would wait for another dial of a server that hangs.
+
+        Further forks do not extend the pause, so that a process that forks all the time still probes.
+        """
+        if not self._stopped_for_fork:
+            return
+        self._stopped_for_fork = False
+        now = clock()
+        if now >= self._paused_until:
+            self._paused_until = now + RETRY_INTERVAL
+        self.start(self._paused_until - now if in_parent else 0.0)
 
 
 class Prober:
@@ -151,10 +160,10 @@ class _ProbeThread:
         self._running = _thread.allocate_lock()  # released when the thread ends
         self._running.acquire()
 
-    def start(self) -> bool:
+    def start(self, delay: float) -> bool:
         """Returns False if no thread can be started, as during the interpreter's exit."""
         try:
-            _thread.start_new_thread(self._run, ())
+            _thread.start_new_thread(self._run, (delay,))
         except RuntimeError:
             return False
         return True
@@ -171,8 +180,9 @@ class _ProbeThread:
     def join(self, timeout: float) -> None:
         self._running.acquire(timeout=timeout)
 
-    def _run(self) -> None:
+    def _run(self, delay: float) -> None:
         try:
+            self._asleep.acquire(timeout=delay)
             while not self._stopped and os.getpid() == self._pid:  # greenlets survive a fork
                 try:
                     pause = self._prober.run_step()
@@ -194,10 +204,14 @@ def _stop_for_fork() -> None:
         learner.stop_for_fork(deadline)
 
 
-def _restart_after_fork() -> None:
+def _restart_after_fork(in_parent: bool) -> None:
     for learner in list(_learners):
-        learner.restart_after_fork()
+        learner.restart_after_fork(in_parent)
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_stop_for_fork, after_in_parent=_restart_after_fork, after_in_child=_restart_after_fork)
+    os.register_at_fork(
+        before=_stop_for_fork,
+        after_in_parent=lambda: _restart_after_fork(in_parent=True),
+        after_in_child=lambda: _restart_after_fork(in_parent=False),
+    )
