@@ -125,6 +125,15 @@ async def test_the_limiter_category_is_enough(secured: dict[str, str], limiter_c
         assert await limiter.throttle(limiter_class.__name__, 5, "5/d")
 
 
+async def test_a_vanished_tls_file_is_named(server: Server, tmp_path: Path, limiter_class: Any) -> None:
+    authority = tmp_path / "ca.crt"
+    authority.touch()
+    async with limiter_class(f"rediss://127.0.0.1:{server.port}?ssl_ca_certs={authority}", timeout=0.5) as limiter:
+        authority.unlink()
+        with pytest.raises(stint.Unavailable, match=r"ca\.crt"):
+            await limiter.limit(INLINE, "a")
+
+
 async def test_a_rotated_certificate_is_read_again(secured: dict[str, str], tmp_path: Path, limiter_class: Any) -> None:
     authority = tmp_path / "ca.crt"
     url = "rediss://app:secret@127.0.0.1:{port}?{cert}&ssl_ca_certs=".format(**secured) + str(authority)

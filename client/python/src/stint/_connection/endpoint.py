@@ -45,9 +45,14 @@ class Node:
         if not connected and isinstance(error, ssl.SSLError):  # its errno is OpenSSL's, not the system's
             if type(error) in (ssl.SSLError, ssl.SSLCertVerificationError) and "EOF" not in str(error):
                 return AuthError(f"{self.name}: {error}")
-        elif not connected and isinstance(error, OSError) and error.errno in REFUSALS:
+        elif not connected and _is_refusal(error):
             return Refused(f"{self.name}: the connection was refused")
         return Unavailable(f"{self.name}: {str(error) or type(error).__name__}")
+
+
+def _is_refusal(error: BaseException) -> bool:
+    """An error with a file name is about a TLS file that has vanished."""
+    return isinstance(error, OSError) and error.errno in REFUSALS and error.filename is None
 
 
 def _describe_exception(error: BaseException) -> str:
