@@ -116,6 +116,30 @@ async def test_one_probe_tells_whose_block_it_is(probe: Any, want: list[int]) ->
 
 
 @virtual
+async def test_the_denial_for_a_known_block_is_not_probed() -> None:
+    reply, probe = BLOCKED, DOWN
+    limiter = Scripted(check=lambda call: reply if call.command[3] else probe)
+    app = limit_by_key(limiter)
+    assert await status_of(app, "a", "192.0.2.1") == 429
+    reply, probe = DOWN, decision(row())  # as if the key's block was lifted, and its shard came back for a moment
+    assert await status_of(app, "a", "192.0.2.1") == 429
+    assert await status_of(app, "b", "192.0.2.1") == 200
+    assert [command[3] for command in limiter.sent].count(0) == 1
+
+
+async def test_a_lost_check_is_cancelled_if_a_known_block_denies_it(server: Server, proxy: Proxy) -> None:
+    server.send("POLICY", "SET", "p", 20, "100/m")
+    server.send("OVERRIDE", "SET", "p", "a", "BLOCK")
+    async with stint.AsyncLimiter(proxy.url) as limiter:
+        app = limit_by_key(limiter)
+        assert await status_of(app, "a", "192.0.2.1") == 429
+        server.send("OVERRIDE", "DEL", "p", "a", "BLOCK")
+        proxy.faults = ["close", "oom"]
+        assert await status_of(app, "a", "192.0.2.1") == 429
+    assert server.send("LIMIT", "p", "a", 0, "PEEK")[2] == 20
+
+
+@virtual
 @pytest.mark.parametrize(("unknown_checks", "want"), [(1, 200), (2, 503)])
 async def test_an_unknown_policy_that_no_probe_confirms_lifts_no_limit(unknown_checks: int, want: int) -> None:
     replies = iter([*[stint.UnknownPolicy()] * unknown_checks, decision(row(), row())])
@@ -138,3 +162,10 @@ async def test_an_unknown_policy_reaches_on_error_beside_a_denial(server: Server
         )
         assert await status_of(app, "a", "192.0.2.1") == 429
     assert [type(error) for error in errors] == [stint.UnknownPolicy]
+
+
+@virtual
+async def test_the_503_has_the_bytes_of_the_other_packages() -> None:
+    app = asgi.RateLimitMiddleware(respond, Scripted(check=DOWN), "p", fail="closed")
+    _, body = await messages(app, scope_of())
+    assert body["body"].decode() == json.dumps(json.loads(body["body"]), separators=(",", ":")) + "\n"

@@ -19,6 +19,12 @@ WORDING = {
 LARGER_UNITS = (("day", 86_400), ("hour", 3600), ("minute", 60))
 
 
+class KnownDenial(Result):
+    """A denial that the client has made itself, and that therefore says nothing new about a block."""
+
+    __slots__ = ()
+
+
 def make_blocked_result(entries: Sequence[Entry], blocked: dict[int, list[Any]], replaced: Result | None) -> Result:
     """`blocked` has the rows of the blocked limits, by position. `replaced` is the reply of a failure mode, if any."""
     rows = [blocked.get(i) or _make_other_row(entry, i, replaced) for i, entry in enumerate(entries)]
@@ -38,7 +44,7 @@ def make_blocked_result(entries: Sequence[Entry], blocked: dict[int, list[Any]],
     if seconds is not None:
         fields += [b"Retry-After", b"%d" % seconds]
     wait_ms = -1 if longest.retry_after is None else round(longest.retry_after * 1000)
-    return Result([429, fields, body, wait_ms, rows])
+    return KnownDenial([429, fields, body, wait_ms, rows])
 
 
 def _make_other_row(entry: Entry, position: int, replaced: Result | None) -> list[Any]:

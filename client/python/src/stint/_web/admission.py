@@ -116,15 +116,10 @@ async def admit(
         result = Result(await driver.await_reply(call))
     except StintError as error:
         denial = find_known_denial(driver, entries, error, addresses)
-        if denial is not None:
-            # Unless the block was lifted just now, the server has denied any lost attempt too. A cancellation would
-            # only report the caller as unsettled.
-            if may_be_charged(call, entries, error):
-                PossibleLeases(tracked).release_in_background()
-            return denial, None
-        if not fails_open(error):
+        if denial is not None or not fails_open(error):
             cancel_check(driver, call, entries, error)
-        elif may_be_charged(call, entries, error):
+            return error if denial is None else denial, None
+        if may_be_charged(call, entries, error):
             leases = PossibleLeases(tracked)
             return error, leases if leases.releases else None
         return error, None

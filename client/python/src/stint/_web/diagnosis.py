@@ -1,6 +1,7 @@
 """The probes that find out what the reply to a middleware's check leaves open."""
 
 from .._calls.arguments import Entry
+from .._calls.blocked import KnownDenial
 from .._calls.blocks import Addresses
 from .._calls.driver import Driver
 from .._calls.probes import PROBE_KEY, send_probe
@@ -28,6 +29,8 @@ async def attribute_blocks(driver: Driver, entries: list[Entry], denial: Result,
 
     In an outage, the caller could otherwise escape by changing the other, or lock out any key from a blocked address.
     """
+    if isinstance(denial, KnownDenial):
+        return
     blocks = driver.blocks
     positions = blocks.find_unexplained(entries, denial, addresses)
     if not positions:

@@ -41,8 +41,10 @@ UNAVAILABLE = Result(
                 "title": "Service unavailable",
                 "status": 503,
                 "detail": "The service cannot check your limit at the moment. Try again in 1 second.",
-            }
-        ).encode(),
+            },
+            separators=(",", ":"),
+        ).encode()
+        + b"\n",
         1000,
         [],
     ]
