@@ -75,9 +75,9 @@ class Limiter(_LimiterBase):
     so set a timeout if request handlers call the limiter. Without `request_ids`, a call that may have been applied is
     not sent again.
 
-    Up to `max_unsettled` settlements and cancellations wait in the background for the end of an outage. Closing and
-    exiting wait `flush_timeout` seconds for them. `on_unsettled` runs in a background thread, and gets each settlement
-    that is given up. The middleware's refunds have a queue of the same size, which is flushed too.
+    Up to `max_unsettled` settlements, cancellations and refunds wait in the background for the end of an outage.
+    Closing and exiting wait `flush_timeout` seconds for them. `on_unsettled` runs in a background thread, and gets each
+    settlement that is given up. A refund that is given up is only logged.
     """
 
     def __init__(

@@ -71,7 +71,8 @@ class Head(Waiter):
 
     async def _peek(self, queue: WaitQueue) -> Result | None:
         """Returns None in an outage."""
-        call = _Poll(make_peek_call(self._entry))
+        call = make_peek_call(self._entry)
+        call.may_resend = False  # the next poll is its retry, so that retries stay within POLL_RATE
         self._send(queue, call)
         try:
             peek = decode_peek(self._entry, await self._driver.await_reply(call))
@@ -111,21 +112,6 @@ class Head(Waiter):
             queue.outage = type(error)(*error.args)  # without the traceback, which refers to the queue
             # Allow for two commands in each poll, because a server with full memory decides a peek and fails the check.
             queue.poll_at = self._driver.clock() + 2 * self._draw_poll_interval()
-
-
-class _Poll(Call):
-    """A call that the session never resends. The next poll is its retry, so that retries stay within POLL_RATE."""
-
-    def __init__(self, call: Call) -> None:
-        super().__init__(call.command, call.size, window=0.0)
-
-    @property
-    def resend_until(self) -> float:
-        return math.inf if self.sent_at is None else self.sent_at
-
-    @resend_until.setter
-    def resend_until(self, _: float) -> None:
-        """The session sets `sent_at` plus the window, which is 0."""
 
 
 def _is_undecided(result: Result) -> bool:

@@ -33,6 +33,7 @@ class Call:
     ttl = 0.0  # receipt TTL in seconds
     sent_at: float | None = None  # clock time of the last attempt
     uncertain = False  # an attempt without a reply may have been applied
+    may_resend = True  # if false, the first attempt that fails ends the call
     resend_until = math.inf  # clock time from which the call must not be resent
     failed_at: int | None = None  # the tick of the first failure
     undecided = False  # a node has replied that it cannot decide this call

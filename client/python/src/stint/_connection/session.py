@@ -408,9 +408,8 @@ class Session:
         self._failed_at = self._now
         if call.failed_at is None:
             call.failed_at = self._now
-        return (
-            not self._down and self._now - call.failed_at <= self._timeout_ticks and self._clock() < call.resend_until
-        )
+        in_time = self._now - call.failed_at <= self._timeout_ticks and self._clock() < call.resend_until
+        return call.may_resend and in_time and not self._down
 
     def _fail_queue(self) -> None:
         for call in self._queue.take_all():
