@@ -164,6 +164,20 @@ func TestRetriesKeepAnOverloadedServerUseful(t *testing.T) {
 	})
 }
 
+func TestATimeoutAfterOverloadIsNoOutage(t *testing.T) {
+	bubbleWithRetries(t, Options{}, nil, func(t *testing.T, _ *fake, c *Client) {
+		next := outcome{err: errOverloaded}
+		o := c.retryUntilDecided(t.Context(), c.retry, func(context.Context) (last outcome) {
+			time.Sleep(c.timeout)
+			last, next = next, outcome{err: timeoutError{c.timeout}, health: healthFailed}
+			return last
+		})
+		if o.err != errOverloaded || o.health != healthUnknown {
+			t.Errorf("%+v", o)
+		}
+	})
+}
+
 func TestFrozenServerIsNoOverload(t *testing.T) {
 	bubbleWithDefaults(t, Options{Mode: Policy}, always(yes), func(t *testing.T, f *fake, c *Client) {
 		moveAway(f, 5*time.Millisecond)

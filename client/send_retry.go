@@ -71,7 +71,8 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		timedOut := isTimeoutError(last.err) || last.err == errOverloaded
 		cutShortByWindow := o.err != nil && timedOut && !time.Now().Before(end)
 		lostFallback := o.fallback != nil && c.isRetryable(last.err)
-		if cutShortByWindow || lostFallback { // the earlier result says more
+		stillOverloaded := o.err == errOverloaded && timedOut    // one silent second in an overload must not fail open
+		if cutShortByWindow || lostFallback || stillOverloaded { // the earlier result says more
 			last.reply, last.fallback, last.err, last.health = o.reply, o.fallback, o.err, o.health
 		}
 		o.reply, o.fallback, o.err = last.reply, last.fallback, last.err
