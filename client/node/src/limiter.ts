@@ -303,7 +303,7 @@ export class Limiter {
     try {
       return Number(await sendChange(this.#grants, call)) === 1;
     } catch (error) {
-      // Stop redialing. In an outage, the dials of two transports could overlap forever and keep the process alive.
+      // Stop redialing, which would delay the exit of the process. The next grant reconnects.
       this.#grants.disconnect();
       throw error;
     }

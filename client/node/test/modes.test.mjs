@@ -1,6 +1,8 @@
 // How middleware learns failure modes in the background, against scripted nodes in virtual time.
 import assert from "node:assert/strict";
+import net from "node:net";
 import { test } from "node:test";
+import { Limiter } from "stint";
 import { rateLimit } from "stint/express";
 import { captureLog } from "./helpers.mjs";
 import { assertOutcome, decision, DOWN, sendRequest, setUp, startNode, watch } from "./scripted.mjs";
@@ -127,4 +129,26 @@ test("an unknown policy reaches onError, although the other limit decides", asyn
   const response = sendRequest({ limiter, limits: TWO_LIMITS, fail: "open", onError: (error) => errors.push(error.name) });
   await pass(100);
   assert.deepEqual([response.statusCode, errors, node.commands.at(-1).slice(0, 5)], [200, ["UnknownPolicy"], ["check", "api", "192.0.2.1", "1", "ID"]]);
+});
+
+test("the dials that nobody waits for pause together, so that the process can exit", async (t) => {
+  const { connect } = net;
+  const sockets = [];
+  const connectForever = () => connect({ host: "stint.invalid", port: 1, lookup() {} });
+  t.mock.method(net, "connect", () => sockets[sockets.push(connectForever()) - 1]);
+  const nodes = [1, 2, 3].map((i) => ({ url: `stint-${i}.invalid:6390` }));
+  const { limiter, pass } = setUp(t, nodes);
+  const other = new Limiter(nodes[0].url);
+  rateLimit({ limiter, policy: "api" });
+  watch(limiter.limit("api", "k"));
+  await pass(1500);
+  rateLimit({ limiter: other, policy: "api" });
+  await pass(4000);
+  let idleAt = Date.now();
+  for (let i = 0; i < 150; i++) {
+    await pass(100);
+    if (!sockets.some((socket) => socket.connecting)) idleAt = Date.now();
+    assert.ok(Date.now() - idleAt <= 3000);
+  }
+  await Promise.all([limiter.close(), other.close()]);
 });

@@ -10,7 +10,7 @@ import { type MakeCheck, makeProbe, type PolicyCache } from "./policies.js";
 /** How often probes that are due are sent. */
 const TICK_MS = 1000;
 const REFRESH_MS = 10_000;
-/** Short, because a socket that is still connecting delays the exit of the process. */
+/** Short, so that a node that does not reply delays the next round only briefly. */
 const PROBE_TIMEOUT_MS = 2000;
 
 /**

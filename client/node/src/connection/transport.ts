@@ -23,6 +23,12 @@ const MAX_SILENCE_MS = 1000;
 const STALLED_MS = 300;
 const REFUSED_MS = 1000;
 const MAX_BACKOFF_MS = 500;
+/**
+ * A connecting socket keeps the process alive. So the dials that nobody waits for stop for the last DIAL_PAUSE_MS of each cycle of
+ * the monotonic clock, in all transports at once, and the process can exit then. The pause spans several ticks.
+ */
+const DIAL_CYCLE_MS = 3000;
+const DIAL_PAUSE_MS = 300;
 
 /** The most releases of local leases that wait for one node. The oldest is dropped, and its lease is left to expire. */
 const MAX_LOCAL_RELEASES = 4096;
@@ -93,6 +99,8 @@ export class Transport {
   #now = 0;
   /** A foreground call was submitted since the last tick. */
   #used = false;
+  /** The last tick fell into the pause of the dial cycle, and nobody was waiting. */
+  #dialsPaused = false;
   /** How long calls have been waiting without any decision. */
   #stalledMs = 0;
   /** The active node's last failure was a reply that it cannot decide, rather than a timeout. */
@@ -397,6 +405,7 @@ export class Transport {
 
   /** Dials the next node that is neither backing off nor being dialed. The first link to complete its handshake is used. */
   #dial(): void {
+    if (this.#dialsPaused && !this.#hasWaiters()) return;
     const count = this.#nodes.length;
     for (let i = 0; i < count; i++) {
       const index = (this.#nextNode + i) % count;
@@ -481,9 +490,11 @@ export class Transport {
     this.#now += this.#tickMs;
     if (this.#outstanding > 0 || (broken && this.#outage)) this.#stalledMs += this.#tickMs;
 
-    // A connecting socket keeps the process alive. Without callers, dials must not overlap, so that the process can exit between
-    // them.
-    if (broken && (wanted || !this.#dialingLinks().some((link) => link.connection.connecting))) this.#dial();
+    const connecting = this.#dialingLinks().filter((link) => link.connection.connecting);
+    this.#dialsPaused = !wanted && clock.readMonotonic() % DIAL_CYCLE_MS >= DIAL_CYCLE_MS - DIAL_PAUSE_MS;
+    if (this.#dialsPaused) for (const link of connecting) this.#closeLink(link);
+    // Without callers, dials do not overlap, so that the process can also exit between them.
+    if (broken && (wanted || connecting.length === 0)) this.#dial();
     for (const link of this.#links) {
       if (!awaitsReply(link)) continue;
       link.silentMs += this.#tickMs;
@@ -532,6 +543,7 @@ export class Transport {
   #stopWatchdog(): void {
     clock.clearTimer(this.#watchdog);
     this.#watchdog = undefined;
+    this.#dialsPaused = false;
   }
 }
 
