@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import { Backlog, type Unsettled } from "./calls/backlog.js";
 import { BlockCache } from "./calls/blocks.js";
-import { cancelCheck, withdrawOnAbort } from "./calls/cancel.js";
+import { cancelCheck, releaseLocalLeases, withdrawOnAbort } from "./calls/cancel.js";
 import { ModeLearner } from "./calls/learner.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./calls/plans.js";
 import { type MakeCheck, PolicyCache } from "./calls/policies.js";
@@ -386,7 +386,10 @@ export class Limiter {
       if (denial) return denial;
       throw outcome;
     }
-    if (denial && outcome.allowed) cancelCheck(this.#backlog, call, limits, outcome);
+    if (denial && outcome.allowed) {
+      cancelCheck(this.#backlog, call, limits, outcome);
+      releaseLocalLeases(this.#transport, call, limits, outcome);
+    }
     return denial ?? outcome;
   }
 

@@ -145,6 +145,11 @@ export function isFailureModeReason(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
 
+/** Reports whether a node's failure mode `local` has decided a concurrency limit. */
+export function isLocalLease(row: LimitResult): boolean {
+  return row.reason === "local" && row.lease !== undefined;
+}
+
 /** Reports whether no limit was applied to a single request. The failure mode `local` does apply one. */
 export function isUndecided({ reason }: Result): boolean {
   return reason === "open" || reason === "closed";

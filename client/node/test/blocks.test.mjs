@@ -106,6 +106,20 @@ for (const [name, reply, afterExpiry] of [["no leader", DOWN, Unavailable], ["fu
   });
 }
 
+test("the middleware does not report a blocked caller's lost check as unsettled", async (t) => {
+  const node = await startNode(t, () => blocked(-1));
+  const { limiter, pass } = setUp(t, [node], { timeoutMs: 500, flushTimeoutMs: 500 });
+  const log = captureLog(t);
+  sendRequest({ limiter, policy: "api", fail: "open" });
+  await pass(100);
+  node.reply = () => undefined;
+  const response = sendRequest({ limiter, policy: "api", fail: "open" });
+  await pass(1000);
+  watch(limiter.close());
+  await pass(1000);
+  assert.deepEqual([response.statusCode, log], [429, []]);
+});
+
 test("a block outranks another limit's failure mode closed", async (t) => {
   const node = await startNode(t, () => blocked(500));
   const { limiter } = setUp(t, [node]);

@@ -23,6 +23,22 @@ test("the middleware releases a local lease once, and never renews it", async (t
   assert.deepEqual([next.value.reason, next.ms, sidecar.connections, sidecar.commands.length, log], ["local", 0, 1, 3, []]);
 });
 
+for (const [name, check] of Object.entries({
+  "a direct call": (limiter) => watch(limiter.lease("api", "192.0.2.1", assert.fail)),
+  "the middleware": (limiter) => sendRequest({ limiter, policy: "api", fail: "closed" }),
+})) {
+  test(`${name} releases the local lease of a request that a known block denies`, async (t) => {
+    const sidecar = await startNode(t, () => [429, [], "", -1, [["api", 0, 2, 0, -1, -1, "blocked", null]]]);
+    const { limiter, pass } = setUp(t, [sidecar]);
+    await limiter.limit("api", "192.0.2.1");
+    sidecar.reply = (command) => (command[0] === "check" ? grantLocally(command) : DOWN);
+    const outcome = check(limiter);
+    await pass(100);
+    assert.equal(outcome.statusCode ?? outcome.error.result.status, 429);
+    assert.deepEqual(sidecar.commands.slice(2), [["release", "api:192.0.2.1", sidecar.commands[1][5]]]);
+  });
+}
+
 test("each node of a cluster without a quorum gets the release", async (t) => {
   const reply = (command) => (command[0] === "check" ? [DOWN.message, grantLocally(command)] : DOWN);
   const nodes = [await startNode(t, reply), await startNode(t, reply), await startNode(t, reply)];

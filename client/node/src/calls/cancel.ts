@@ -1,6 +1,8 @@
 import type { Call } from "../connection/call.js";
+import type { Transport } from "../connection/transport.js";
 import { OutOfMemory } from "../errors.js";
-import { isFailureModeReason, isOutcomeUnknown, type Limit, type LimitResult, type Result } from "../result.js";
+import { counterName } from "../names.js";
+import { isFailureModeReason, isLocalLease, isOutcomeUnknown, type Limit, type LimitResult, type Result } from "../result.js";
 import { onAbort } from "../timers.js";
 import type { Backlog } from "./backlog.js";
 import { receiptLifetime, Settlement, type State } from "./settlement.js";
@@ -43,6 +45,14 @@ export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Requi
     byCounter.set(first.name, settlement);
   });
   for (const settlement of byCounter.values()) backlog.add(settlement);
+}
+
+/** Releases the leases that the failure mode `local` has granted to a request that does not run. `cancelCheck` leaves those. */
+export function releaseLocalLeases(transport: Transport, { id }: Call, limits: readonly Limit[], result: Result): void {
+  if (id === undefined || !result.allowed) return;
+  limits.forEach(({ policy, key }, i) => {
+    if (isLocalLease(result.limits[i]!)) transport.releaseLocalLease(counterName(policy, key), id);
+  });
 }
 
 /**

@@ -5,7 +5,7 @@ import { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
 import { InvalidRequest, isTransient, LeaseLost, StintError } from "../errors.js";
 import { counterName, stripTier } from "../names.js";
-import { isFailureModeReason, type Limit, type LimitResult, type Result } from "../result.js";
+import { isFailureModeReason, isLocalLease, type Limit, type LimitResult, type Result } from "../result.js";
 import { MAX_TIMER_MS } from "../timers.js";
 
 /** Final costs: a number for a single limit, an array with one cost per limit, or costs by policy name (tier optional). */
@@ -257,11 +257,6 @@ export class TrackedCheck {
     else if (!this.#call.uncertain) settlement.charged = 0;
     return settlement;
   }
-}
-
-/** Reports whether a node's failure mode `local` has decided a concurrency limit. */
-export function isLocalLease(row: LimitResult): boolean {
-  return row.reason === "local" && row.lease !== undefined;
 }
 
 /** Reports whether a lease's check has shown that its policy does not limit concurrency. */

@@ -1,6 +1,6 @@
 import type { Backlog } from "../calls/backlog.js";
 import type { BlockCache } from "../calls/blocks.js";
-import { cancelCheck, mayBeCharged } from "../calls/cancel.js";
+import { cancelCheck, mayBeCharged, releaseLocalLeases } from "../calls/cancel.js";
 import type { ModeLearner } from "../calls/learner.js";
 import { type MakeCheck, makeProbe, type PolicyCache } from "../calls/policies.js";
 import type { Refunds } from "../calls/refunds.js";
@@ -11,8 +11,8 @@ import type { Transport } from "../connection/transport.js";
 import { Overloaded, StintError, Unavailable, UnknownPolicy } from "../errors.js";
 import type { Limiter } from "../limiter.js";
 import { stripTier } from "../names.js";
-import { isLocalLease, TrackedCheck } from "../reservations/reservation.js";
-import { isFailureModeReason, type Limits, parseCheck, type Result } from "../result.js";
+import { TrackedCheck } from "../reservations/reservation.js";
+import { isFailureModeReason, isLocalLease, type Limits, parseCheck, type Result } from "../result.js";
 import { Warnings } from "./warnings.js";
 
 export interface AdmitOptions {
@@ -96,6 +96,7 @@ export class Admitter {
     const knownDenial = this.#blocks.review(limits, result, address);
     if (knownDenial || !result.allowed) {
       cancelCheck(this.#backlog, call, limits, result);
+      releaseLocalLeases(this.#transport, call, limits, result);
       if (address !== undefined) await this.#attributeBlocks(limits, result, address);
       return { outcome: knownDenial ?? result };
     }
@@ -159,23 +160,31 @@ export class Admitter {
   }
 
   async #admitAfterError(call: Call, limits: Limits, error: StintError, options: AdmitOptions): Promise<Admission> {
-    const { id } = call;
-    const leasePolicy = id === undefined ? findReply(error)?.policy : undefined;
+    const leasePolicy = call.id === undefined ? findReply(error)?.policy : undefined;
     if (leasePolicy !== undefined && limits.some(({ policy }) => stripTier(policy) === stripTier(leasePolicy))) {
       this.#policies.markLeasePolicy(leasePolicy);
       return this.admit(limits, options);
     }
     const knownDenial = this.#blocks.review(limits, error, findBlockable(limits, options));
-    const hasOtherLimits = error instanceof UnknownPolicy && limits.length > 1;
-    const passes = !knownDenial && !hasOtherLimits && this.#failsOpen(error, limits, options);
-    if (!passes) {
-      cancelCheck(this.#backlog, call, limits, error);
-      return hasOtherLimits ? this.#admitKnownLimits(limits, error, options) : { outcome: knownDenial ?? error };
+    if (knownDenial) {
+      // Unless the block was lifted just now, the server has denied any lost attempt too. A cancellation would only report the
+      // caller as unsettled.
+      void this.#makePossibleRelease(call, limits, error)?.();
+      return { outcome: knownDenial };
     }
-    if (id === undefined) return { outcome: error, passes };
+    const hasOtherLimits = error instanceof UnknownPolicy && limits.length > 1;
+    const passes = !hasOtherLimits && this.#failsOpen(error, limits, options);
+    if (passes) return { outcome: error, passes, release: this.#makePossibleRelease(call, limits, error) };
+    cancelCheck(this.#backlog, call, limits, error);
+    return hasOtherLimits ? this.#admitKnownLimits(limits, error, options) : { outcome: error };
+  }
+
+  /** Returns the release of the leases that a check may have taken despite its error, or undefined if there can be none. */
+  #makePossibleRelease(call: Call, limits: Limits, error: StintError): Admission["release"] {
+    const { id } = call;
     const leases = limits.filter(({ policy }) => this.#policies.mayBeLeasePolicy(policy));
-    if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error, passes };
-    const release = () => {
+    if (id === undefined || leases.length === 0 || !mayBeCharged(call, limits, error)) return undefined;
+    return () => {
       const lifetime = receiptLifetime(call, true);
       for (const { policy, key } of leases) {
         const state = this.#policies.isLeasePolicy(policy) ? "maybe_leased" : "unknown_algorithm";
@@ -183,7 +192,6 @@ export class Admitter {
       }
       return Promise.resolve([]);
     };
-    return { outcome: error, passes, release };
   }
 }
 
