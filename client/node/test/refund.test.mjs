@@ -306,9 +306,10 @@ async function setUpRefunds(t, refund, options) {
   const unsettled = [];
   const { limiter, pass } = setUp(t, [node], { onUnsettled: (record) => unsettled.push(record), ...options });
   t.after(() => assert.deepEqual(unsettled, []));
-  const limited = rateLimit({ limiter, policy: "api", cost: 3, fail: "open", refund: always });
+  const errors = [];
+  const limited = rateLimit({ limiter, policy: "api", cost: 3, fail: "open", refund: always, onError: (error, req) => errors.push(`${error.name} ${req.method}`) });
   const fail = async () => (await admit(limited)).writeHead(500);
-  return { node, limiter, pass, fail, log: captureLog(t), sent: () => node.commands.filter(([name]) => name === "refund") };
+  return { node, limiter, pass, fail, errors, log: captureLog(t), sent: () => node.commands.filter(([name]) => name === "refund") };
 }
 
 for (const [outage, reply] of [["no leader", () => DOWN], ["silence", () => undefined], ["lost replies", (_, socket) => void socket.end()]]) {
@@ -366,6 +367,22 @@ test("close gives up a refund at the flush timeout", async (t) => {
   assert.ok(closed.ms <= 2000);
   assert.match(log.join(), /a refund has failed \(closed\)/);
 });
+
+for (const [name, reply, want] of [
+  ["is not permitted", new Error("NOPERM no"), ["AuthError GET"]],
+  ["is given up in an outage", DOWN, ["Unavailable GET"]],
+  ["is given up before any reply", undefined, ["Unavailable GET"]],
+  ["is applied", REFUNDED, []],
+]) {
+  test(`onError gets ${want.length} errors for a refund that ${name}`, async (t) => {
+    const { limiter, pass, fail, errors, log } = await setUpRefunds(t, () => reply, { flushTimeoutMs: 500 });
+    await fail();
+    await pass(0);
+    watch(limiter.close());
+    await pass(1000);
+    assert.deepEqual([errors, log.length], [want, want.length]);
+  });
+}
 
 const NO_ID = new Error("ERR wrong number of arguments for 'refund' command: REFUND key units [AGE period [OF taken]]");
 const LOST = new Error("INDETERMINATE leader lost");

@@ -1,6 +1,6 @@
 import { clock, type Timer } from "../clock.js";
 import type { Transport } from "../connection/transport.js";
-import type { StintError } from "../errors.js";
+import { type StintError, Unavailable } from "../errors.js";
 import { type Log, LOG_INTERVAL_MS } from "../log.js";
 import { unwatchExit, watchExit } from "./exit.js";
 import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
@@ -228,7 +228,8 @@ export class Backlog {
     const { name: key, policy, id, cost, charged, lifetime, error, lease, idUnknown, changesBill, maybeApplied } = settlement;
     if (settlement.isRefund) {
       const what = `policy ${JSON.stringify(policy)}, cost ${charged}`; // not the key, which may be a secret
-      return this.#log.error("refund", `a refund has failed (${reason}), so the request may stay charged: ${what}${error ? `: ${String(error)}` : ""}`);
+      this.#log.error("refund", `a refund has failed (${reason}), so the request may stay charged: ${what}${error ? `: ${String(error)}` : ""}`);
+      return settlement.onGiveUp?.(error ?? new Unavailable(`stint is unavailable: a refund was given up (${reason})`));
     }
     if (lease && !idUnknown) this.#log.error("release", `a lease could not be released, and is left to expire: ${error?.message ?? reason}`);
     if (!changesBill) return;

@@ -21,6 +21,8 @@ export interface Charge {
   units: number;
   /** The monotonic time just before the check was submitted. */
   startedAt: number;
+  /** Gets the last error if the refund is given up. It must not throw. */
+  onGiveUp: ((error: StintError) => void) | undefined;
 }
 
 /** A call whose arguments depend on the time of each attempt. */
@@ -44,6 +46,7 @@ class Refund extends Settlement {
     const now = clock.readWall();
     super("charged", charge.policy, charge.key, randomUUID(), { earliestEnd: end, latestEnd: end, resendUntil: now + RETRY_MS, reservedAt: now });
     this.charged = units;
+    this.onGiveUp = charge.onGiveUp;
     this.#charge = charge;
     this.#units = units;
   }

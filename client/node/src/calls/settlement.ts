@@ -65,6 +65,8 @@ export function receiptLifetime(call: Call, uncertain: boolean): ReceiptLifetime
 export class Settlement {
   /** A refund has no receipt that SETTLE could correct, so it is not reported to onUnsettled. */
   readonly isRefund: boolean = false;
+  /** Gets the last error of a refund that is given up. */
+  onGiveUp?: (error: StintError) => void;
   /** The key on the server. */
   readonly name: string;
   cost = 0;

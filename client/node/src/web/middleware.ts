@@ -44,7 +44,7 @@ export type MiddlewareOptions<Request> = {
   /**
    * Gives a request's units back if the function returns true for the response's status. If layers share a counter, the highest
    * cost among the layers that do not refund stays charged. A WebSocket is never refunded. A refund is retried through an outage
-   * for 10 minutes, and logged if it is given up.
+   * for 10 minutes. If it is given up, it is logged, and `onError` gets its last error.
    */
   refund?: (status: number) => boolean | PromiseLike<boolean>;
   /** Gets every error of stint, in addition to the log. */
@@ -221,11 +221,13 @@ export class MiddlewareLayer<Request extends object> {
 
   /** Returns undefined if neither this layer nor an earlier one has the option `refund`. */
   #joinRefundPlan(exchange: Exchange<Request>, limits: Limits): EndCheck | undefined {
-    const { refund } = this.#options;
+    const { refund, onError } = this.#options;
     const plan = findRefundPlan(exchange, this.#admitter) ?? (refund && new RefundPlan(exchange, this.#admitter));
     if (!plan) return undefined;
     const rule = refund && ((status: number) => this.#callRefund(refund, status));
-    return plan.beginCheck({ limits, rule });
+    // A queued refund keeps its request in memory only if onError needs the request.
+    const onGiveUp = onError && this.#callOnError.bind(this, exchange.request);
+    return plan.beginCheck({ limits, rule, onGiveUp });
   }
 
   /** Calls the application's function. The response is under way, so an exception can only be logged. */
@@ -248,6 +250,10 @@ export class MiddlewareLayer<Request extends object> {
 
   #reportError(error: StintError, request: Request, consequence: string): void {
     this.#log.error(`${error.name} ${consequence}`, `${consequence}: ${String(error)}`);
+    this.#callOnError(request, error);
+  }
+
+  #callOnError(request: Request, error: StintError): void {
     new Promise((resolve) => resolve(this.#options.onError?.(error, request))).catch((thrown: unknown) => {
       this.#log.error("onError", `onError has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
     });

@@ -18,6 +18,7 @@ export interface LayerCheck {
   /** The layer's limits at their full costs. */
   limits: Limits;
   rule: RefundRule | undefined;
+  onGiveUp: Charge["onGiveUp"];
 }
 
 /** A layer's check that was allowed. */
@@ -78,14 +79,14 @@ export class RefundPlan {
     };
   }
 
-  #chooseByStatus({ limits, rule }: LayerCheck, { due, rows }: AllowedCheck, startedAt: number): void {
+  #chooseByStatus({ limits, rule, onGiveUp }: LayerCheck, { due, rows }: AllowedCheck, startedAt: number): void {
     if (!rule) {
       this.#keepCosts(limits);
       return this.#endLayer();
     }
     const applyRule = async (status: number) => {
       const refunds = await rule(status);
-      if (refunds) this.#withdrawn.push(...listCharges(limits, due, rows).map((charge) => ({ ...charge, startedAt })));
+      if (refunds) this.#withdrawn.push(...listCharges(limits, due, rows).map((charge) => ({ ...charge, startedAt, onGiveUp })));
       else this.#keepCosts(limits);
       this.#endLayer();
     };
@@ -116,7 +117,7 @@ export class RefundPlan {
   }
 }
 
-function listCharges(limits: Limits, due: Limits, rows: readonly LimitResult[]): Omit<WithdrawnCharge, "startedAt">[] {
+function listCharges(limits: Limits, due: Limits, rows: readonly LimitResult[]): Omit<WithdrawnCharge, "startedAt" | "onGiveUp">[] {
   return due.flatMap(({ policy, key, cost }, i) => {
     if (!isRefundable(rows[i]!)) return [];
     const limit = limits.find((other) => other.policy === policy && other.key === key)!;
