@@ -47,6 +47,13 @@ test("a secret has the key that a rule gives it", () => {
   assert.equal(readKey({ ...withHeader("X-Api-Key", "a, b"), rawHeaders: ["X-Api-Key", "a", "x-api-key", "b"] }), secretKey("X-Api-Key", "a"));
 });
 
+test("a secret address counts as its network, as under a rule", () => {
+  const want = `header:X-Real-Ip(sha256)=${createHash("sha256").update("2001:db8::/64").digest("hex")}`;
+  for (const value of ["2001:db8::1", "[2001:DB8::2]:443"]) {
+    assert.deepEqual([secretHeader("X-Real-Ip")(withHeader("X-Real-Ip", value)), secretKey("X-Real-Ip", value)], [want, want]);
+  }
+});
+
 test("a missing or blank secret has no key", () => {
   for (const value of [undefined, "", " \t", utf8("\u00a0")]) assert.equal(secretHeader("X-Api-Key")(withHeader("X-Api-Key", value)), undefined);
   assert.equal(secretKey("X-Api-Key", " \u0085"), "");

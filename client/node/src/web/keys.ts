@@ -54,10 +54,10 @@ export function header(name: string): HeaderKey {
 /** Like `header`, but also accepts the name of a credential. The server then stores the credential, and shows it to operators. */
 export function plainHeader(name: string): HeaderKey {
   const lower = parseHeaderName(name);
-  const namesAddress = NAMES_ADDRESS.test(lower) && !NAMES_DESTINATION.test(lower);
+  const hasAddress = namesAddress(lower);
   return (request) => {
     const value = decodeValue(readFirstHeader(request, lower));
-    if (namesAddress && parseAddress(value) !== undefined) {
+    if (hasAddress && parseAddress(value) !== undefined) {
       const key = addressKey(value);
       headerAddresses.set(request, [...(headerAddresses.get(request) ?? []), key]);
       return key;
@@ -71,14 +71,14 @@ export function plainHeader(name: string): HeaderKey {
 /** Like `header`, for a credential. The key is that of `secretKey`, so the credential never leaves this process. */
 export function secretHeader(name: string): HeaderKey {
   const lower = parseHeaderName(name);
-  const prefix = secretKeyPrefix(lower);
+  const hashValue = makeHasher(lower);
   return (request) => {
     const received = readFirstHeader(request, lower);
     const value = decodeValue(received);
     if (value === "") return undefined;
     // A rule hashes the bytes that were sent, even if they are not UTF-8.
     const isUndecoded = value === received && !/[\u0100-\uffff]/.test(value);
-    return prefix + createHash("sha256").update(canonicalizeScheme(lower, value), isUndecoded ? "latin1" : "utf8").digest("hex");
+    return hashValue(value, isUndecoded ? "latin1" : "utf8");
   };
 }
 
@@ -91,12 +91,24 @@ export function secretKey(name: string, value: string): string {
   const lower = parseHeaderName(name);
   if (typeof value !== "string") throw new TypeError(`the value of the header ${name} must be of type string, not ${typeof value}`);
   const trimmed = trimSpace(value);
-  return trimmed && secretKeyPrefix(lower) + createHash("sha256").update(canonicalizeScheme(lower, trimmed)).digest("hex");
+  return trimmed && makeHasher(lower)(trimmed, "utf8");
 }
 
-/** Spells the name as the server does: each word after a hyphen has a capital. */
-function secretKeyPrefix(lower: string): string {
-  return `header:${lower.replace(/(?<=^|-)[a-z]/g, (letter) => letter.toUpperCase())}(sha256)=`;
+/** Returns the function that turns a header's trimmed value into its secret key. */
+function makeHasher(lower: string): (value: string, encoding: "latin1" | "utf8") => string {
+  // The server spells the name with a capital at the start of each word.
+  const prefix = `header:${lower.replace(/(?<=^|-)[a-z]/g, (letter) => letter.toUpperCase())}(sha256)=`;
+  const hasAddress = namesAddress(lower);
+  return (value, encoding) => {
+    const isAddress = hasAddress && parseAddress(value) !== undefined;
+    const canonical = isAddress ? addressKey(value) : canonicalizeScheme(lower, value);
+    return prefix + createHash("sha256").update(canonical, encoding).digest("hex");
+  };
+}
+
+/** Reports whether a header is named like one that holds the caller's address. */
+function namesAddress(lower: string): boolean {
+  return NAMES_ADDRESS.test(lower) && !NAMES_DESTINATION.test(lower);
 }
 
 /** Returns the name in lower case. An invalid name is not quoted, because it may be a value that was passed in its place. */
