@@ -45,6 +45,13 @@ for (const [method, call] of Object.entries(CALLS)) {
     return { node, limiter, pass, log: captureLog(t), join: (timeoutMs, key = "k") => watch(call(limiter, key, timeoutMs)) };
   }
 
+  test(`${method} ends with the error that a node without a quorum has replied, if no node decides in time`, async (t) => {
+    const { pass, join } = await start(t, () => [DOWN.message, new Error("ERR unknown policy 'p'")]);
+    const waiter = join(1000);
+    await pass(1200);
+    assertOutcome(waiter, UnknownPolicy, 1000, 1100);
+  });
+
   for (const [outage, reply] of Object.entries(OUTAGES)) {
     test(`${method} outlasts 8 s of ${outage}, and ends with Unavailable at a shorter timeout`, async (t) => {
       const { node, pass, log, join } = await start(t, reply);

@@ -1,5 +1,6 @@
 import { clock, type Timer } from "../clock.js";
 import type { Call } from "../connection/call.js";
+import { decodeErrorReply, makeError } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
 import { Denied, StintError, Unavailable } from "../errors.js";
 import { isOutcomeUnknown, isUndecided, type Limit, type Result } from "../result.js";
@@ -204,6 +205,7 @@ export class WaitQueue {
       const enforceDeadline = () => {
         if (head.deadline > clock.readWall() || !this.#isHeldUp(call)) return;
         if (call.fallback === undefined) reject(this.#transport.makeCallError(call));
+        else if (call.fallback instanceof Error) reject(makeError(decodeErrorReply(call.fallback.message)));
         else resolve(call.fallback);
       };
       if (head.deadline < Infinity) poll = clock.setInterval(enforceDeadline, DEADLINE_POLL_MS);
