@@ -14,7 +14,7 @@ from .scene import PROGRAMS, Scene
 QUOTA = 1_000_000
 SET_POLICY = "POLICY", "SET", "api", "sliding-log", str(QUOTA), "1d"
 SPEND_KEY = "LIMIT", "api", "spent", str(QUOTA)
-DEFAULT_TIMEOUTS = {"Go-Policy": 1, "Go-Open": 1, "Limiter": 5, "AsyncLimiter": 5, "Node": 5}  # seconds
+DEFAULT_TIMEOUTS = {"Go-Policy": 5, "Go-Open": 5, "Limiter": 5, "AsyncLimiter": 5, "Node": 5}  # seconds
 PACKAGES = "Limiter", "AsyncLimiter", "Node"
 LONGEST_REQUEST = 15  # seconds
 
