@@ -106,18 +106,16 @@ for (const [name, reply, afterExpiry] of [["no leader", DOWN, Unavailable], ["fu
   });
 }
 
-test("the middleware does not report a blocked caller's lost check as unsettled", async (t) => {
+test("the middleware cancels a blocked caller's lost check, because the block may have been lifted", async (t) => {
   const node = await startNode(t, () => blocked(-1));
-  const { limiter, pass } = setUp(t, [node], { timeoutMs: 500, flushTimeoutMs: 500 });
-  const log = captureLog(t);
+  const { limiter, pass } = setUp(t, [node], { timeoutMs: 500 });
   sendRequest({ limiter, policy: "api", fail: "open" });
   await pass(100);
   node.reply = () => undefined;
   const response = sendRequest({ limiter, policy: "api", fail: "open" });
-  await pass(1000);
-  watch(limiter.close());
-  await pass(1000);
-  assert.deepEqual([response.statusCode, log], [429, []]);
+  await pass(3000);
+  assert.equal(response.statusCode, 429);
+  assert.ok(node.commands.some((command) => command.includes("FORCE")), JSON.stringify(node.commands));
 });
 
 test("a block outranks another limit's failure mode closed", async (t) => {

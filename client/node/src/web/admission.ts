@@ -166,17 +166,11 @@ export class Admitter {
       return this.admit(limits, options);
     }
     const knownDenial = this.#blocks.review(limits, error, findBlockable(limits, options));
-    if (knownDenial) {
-      // Unless the block was lifted just now, the server has denied any lost attempt too. A cancellation would only report the
-      // caller as unsettled.
-      void this.#makePossibleRelease(call, limits, error)?.();
-      return { outcome: knownDenial };
-    }
     const hasOtherLimits = error instanceof UnknownPolicy && limits.length > 1;
-    const passes = !hasOtherLimits && this.#failsOpen(error, limits, options);
+    const passes = !knownDenial && !hasOtherLimits && this.#failsOpen(error, limits, options);
     if (passes) return { outcome: error, passes, release: this.#makePossibleRelease(call, limits, error) };
     cancelCheck(this.#backlog, call, limits, error);
-    return hasOtherLimits ? this.#admitKnownLimits(limits, error, options) : { outcome: error };
+    return hasOtherLimits ? this.#admitKnownLimits(limits, error, options) : { outcome: knownDenial ?? error };
   }
 
   /** Returns the release of the leases that a check may have taken despite its error, or undefined if there can be none. */
