@@ -56,6 +56,7 @@ def test_a_secret_has_the_key_of_a_rule(name: str, value: str, key: str) -> None
 def test_a_missing_or_blank_secret_is_no_key() -> None:
     read_key = stint.secret_header("X-Api-Key")
     assert [read_key(make_request("X-Other", "k")), read_key(make_request("X-Api-Key", " \t"))] == [None, None]
+    assert stint.secret_key("X-Api-Key", " ") == ""
 
 
 def make_request(name: str, value: str) -> asgi.Request:

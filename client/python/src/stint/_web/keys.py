@@ -85,8 +85,12 @@ def secret_header(name: str) -> Callable[[Request], str | None]:
 
 
 def secret_key(name: str, value: str) -> str:
-    """Returns the key that secret_header(name) gives a request with this value, for direct calls and lookups."""
-    return _Header(name).hash_value(value.strip(SPACES))
+    """Returns the key that secret_header(name) gives a request with this value, for direct calls and lookups.
+
+    A blank value has no key, so the result is empty.
+    """
+    header, value = _Header(name), value.strip(SPACES)
+    return header.hash_value(value) if value else ""
 
 
 class _Header:
