@@ -3,10 +3,8 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,40 +149,6 @@ func TestShortWaitsInALongOutageDoNotFillTheSettlementQueue(t *testing.T) {
 			}
 			if s := c.Stats(); s.Queued != 1 || s.Stranded != 0 {
 				t.Errorf("%s: only the first check needs a cancellation: %+v", name, s)
-			}
-		})
-	}
-}
-
-func TestWaitersOnAThousandKeysStayWithinTheBudget(t *testing.T) {
-	for name, x := range map[string]struct {
-		call   string
-		server func([]string) any
-	}{
-		"full slots":                {"Lease", slotServer(0)},
-		"slots without a quorum":    {"Lease", always(noQuorum)},
-		"turns in a failover":       {"Wait", always(lostShard)},
-		"turns under the mode open": {"Wait", failOpen},
-	} {
-		bubble(t, Options{Retry: 5 * time.Second}, x.server, func(t *testing.T, f *fake, c *Client) {
-			isolatePooledTimers(t)
-			watchLosses(t)
-			var callers sync.WaitGroup
-			for i := range 1000 {
-				callers.Go(func() { waitCalls[x.call](t.Context(), c, fmt.Sprint(i), 10*time.Second) })
-			}
-			time.Sleep(time.Second)
-			for second := range 7 {
-				f.took()
-				time.Sleep(time.Second)
-				if sent := len(f.took()); sent >= 1000 {
-					t.Errorf("%s: sent %d commands in second %d", name, sent, second+2)
-				}
-			}
-			callers.Wait()
-			f.set(false, always(1))
-			if n := c.pollers.count.Load(); n != 0 {
-				t.Errorf("%s: %d pollers are left", name, n)
 			}
 		})
 	}

@@ -45,7 +45,7 @@ type Options struct {
 
 	// Timeout bounds each attempt of a call, including the time to connect and to queue inside the client. The
 	// default is 1 s. An earlier deadline of the context also applies. Grant, GrantKept and Require raise a shorter
-	// Timeout to 1 s.
+	// Timeout to 1 s. To bound a whole check, also lower Retry, or give the context a deadline.
 	Timeout time.Duration
 
 	// Retry is how long a check is retried after a lost connection, a timeout or an outage, counted from the start
@@ -106,9 +106,9 @@ type Options struct {
 	// logged with log/slog in mode Policy, and without a Mode if middleware follows the policies.
 	OnChange func(Change)
 
-	// MaxUnsettled is how many final costs and cancellations can be queued during an outage. A request takes one
-	// entry for each of its limits. The default is 10,000. A full queue drops the entry that changes the bill by
-	// the fewest units.
+	// MaxUnsettled is how many final costs, cancellations and refunds of middleware can be queued during an outage. A
+	// request takes one entry for each of its limits. The default is 10,000. A full queue drops the entry that changes
+	// the bill by the fewest units.
 	MaxUnsettled int
 	// FlushTimeout bounds how long Close keeps sending queued final costs and cancellations. The default is 10 s.
 	// If OnUnsettled is set, the last tenth is reserved for calling it.

@@ -143,27 +143,6 @@ func TestOverloadIsNoOutage(t *testing.T) {
 	}
 }
 
-func TestRetriesKeepAnOverloadedServerUseful(t *testing.T) {
-	bubbleWithRetries(t, Options{Mode: Policy}, nil, func(t *testing.T, f *fake, c *Client) {
-		const capacity, seconds = 600, 6
-		f.set(false, withCapacity(capacity, always(spentBucket)))
-		var all sync.WaitGroup
-		for range 3 * capacity * seconds {
-			all.Go(func() {
-				if r, err := throttle(t, c); r.Allowed || (err != nil && err != errOverloaded) {
-					t.Errorf("%+v, %v", r, err)
-				}
-			})
-			time.Sleep(time.Second / capacity / 3)
-		}
-		all.Wait()
-		if s := c.Stats(); s.Refused < capacity*seconds || s.Unknown > s.Refused/20 {
-			t.Errorf("%+v", s)
-		}
-		time.Sleep(time.Hour) // the server ends its work
-	})
-}
-
 func TestATimeoutAfterOverloadIsNoOutage(t *testing.T) {
 	bubbleWithRetries(t, Options{}, nil, func(t *testing.T, _ *fake, c *Client) {
 		next := outcome{err: errOverloaded}

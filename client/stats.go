@@ -27,9 +27,9 @@ type Stats struct {
 	// WithoutID is always 0, because every check that is retried has an ID.
 	WithoutID int64
 	// Stranded counts the final costs and cancellations that the client has given up on: see Options.OnUnsettled.
-	// Leases that could not be released count too.
+	// Leases that could not be released, and failed refunds of middleware, count too.
 	Stranded int64
-	// Queued is the number of final costs and cancellations now waiting for the server: see Options.MaxUnsettled.
+	// Queued is the number of final costs, cancellations and refunds now waiting for the server: see Options.MaxUnsettled.
 	Queued int64
 
 	// Undecided counts the checks for which the server was unavailable, in any Mode. Decisions by the server's own

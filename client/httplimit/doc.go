@@ -45,9 +45,9 @@
 //
 // In RateLimit, t is the seconds until the next unit is available.
 //
-// The middleware renders the response by itself for a request that this process decides, with [client.Options.Direct],
-// and if the user lacks +check. A named policy then has no w in RateLimit-Policy. Its t is the time until the whole
-// limit is back, until no unit is left.
+// The middleware renders the response by itself if the user lacks +check, and for a request that this process decides:
+// from a loan, in mode [client.Local], or with [client.Options.Direct] to a single server. A named policy then has no w in
+// RateLimit-Policy. While units are left, its t is the time until the whole limit is back.
 //
 // Under a leaky bucket, a request waits for its turn. If its context ends first, it gets status 503 and the
 // handler does not run.
@@ -115,8 +115,8 @@
 //
 // While the server replies, its failure modes take precedence. A limit can still deny a request if the server can
 // decide it, or if its policy has FAIL closed or FAIL local. With full memory or a lost shard, only the settings above
-// apply if the user lacks +check, or with [client.Options.Direct]. If a request does not run, any charges made under its
-// request ID are cancelled.
+// apply if the user lacks +check, or with [client.Options.Direct] to a single server. If a request does not run, any
+// charges made under its request ID are cancelled.
 //
 // [client.Options.OnChange] is called when a few failures in a row open the circuit breaker, and when it closes.
 //
