@@ -15,7 +15,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var policies = map[string]string{
-	"ten": "10 1/h", "running": "concurrency 1 30s", "exact": "calendar-window 10 lifetime", "credits": "calendar-window 0 lifetime",
+	"ten": "10 1/h", "running": "concurrency 1 30s", "exact": "fixed-window 10 365d", "credits": "calendar-window 0 lifetime",
 }
 
 // alone is a client without a server.

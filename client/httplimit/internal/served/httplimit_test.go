@@ -31,7 +31,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // policies are those of all tests. None refills while a test runs.
 var policies = map[string]string{
 	"one": "1 1/h", "ten": "10 1/h", "trial": "1 1/h SHADOW", "log": "sliding-log 1 1h", "running": "concurrency 1 30s",
-	"plans": "sliding-log 1 1h TIER pro 3", "credits": "calendar-window 0 lifetime", "exact": "calendar-window 10 lifetime",
+	"plans": "sliding-log 1 1h TIER pro 3", "credits": "calendar-window 0 lifetime", "exact": "fixed-window 10 365d",
 	"prepaid": "calendar-window 0 month",
 }
 
