@@ -214,18 +214,19 @@ func TestLimitAllOpenAndClosed(t *testing.T) {
 // TestPoliciesAreLearned from the server in the background, kept while it is down,
 // and asked for again when they are old.
 func TestPoliciesAreLearned(t *testing.T) {
-	spec := "token-bucket 2 1/h"
-	answer := func(args []string) any {
-		switch {
-		case args[0] != "POLICY":
-			return []any{1, 5, 4, 0, 1, simple("ok")}
-		case args[2] == "slow":
-			return silence{}
+	withSpec := func(spec string) func([]string) any {
+		return func(args []string) any {
+			switch {
+			case args[0] != "POLICY":
+				return []any{1, 5, 4, 0, 1, simple("ok")}
+			case args[2] == "slow":
+				return silence{}
+			}
+			return []any{"name", args[2], "spec", spec}
 		}
-		return []any{"name", args[2], "spec", spec}
 	}
 	o := Options{Mode: Local, Policies: map[string]string{"given": "token-bucket 3 1/h"}}
-	bubble(t, o, answer, func(t *testing.T, f *fake, c *Client) {
+	bubble(t, o, withSpec("token-bucket 2 1/h"), func(t *testing.T, f *fake, c *Client) {
 		use := func(name string) Result {
 			t.Helper()
 			r, err := c.Limit(t.Context(), name, "k")
@@ -254,8 +255,7 @@ func TestPoliciesAreLearned(t *testing.T) {
 		if r := use("slow"); r.Reason != "open" || !r.Allowed {
 			t.Errorf("under a policy that is not known: %+v", r)
 		}
-		f.set(false, answer)
-		spec = "token-bucket 7 1/h"
+		f.set(false, withSpec("token-bucket 7 1/h"))
 		time.Sleep(time.Minute)
 		use("per-user")
 		time.Sleep(time.Second)
