@@ -49,8 +49,8 @@ type Options struct {
 	Timeout time.Duration
 
 	// Retry is how long a check is retried after a lost connection, a timeout or an outage, counted from the start
-	// of the call. The default is 5 s, which is enough for a failover. Retry is ignored with Direct if the
-	// server is a single node without strict durability, which cannot lose a reply.
+	// of the call. The default is 5 s, which is enough for a failover, or five times a Timeout below 1 s. Retry is
+	// ignored with Direct if the server is a single node without strict durability, which cannot lose a reply.
 	//
 	// Each check without an ID gets a random one, so that the server charges it only once. The ID also names any
 	// lease, so a retry does not acquire a second lease. The server keeps a receipt for each such check that it
@@ -125,7 +125,9 @@ type Options struct {
 const (
 	defaultMaxUnsettled = 10_000
 	defaultTimeout      = time.Second
-	defaultRetry        = 5 * time.Second
+
+	// timeoutsPerRetry gives the default Retry of 5 s. Retry shrinks with a Timeout that was lowered to bound latency.
+	timeoutsPerRetry = 5
 
 	// defaultMinFailureWait is the shortest timeout that counts as a server failure if Options.Timeout is not set.
 	// It is far below defaultTimeout, so that calls with short context deadlines can still open the breaker.
@@ -166,7 +168,7 @@ func (o *Options) setDefaults(mayLoseReplies bool) {
 	case o.Retry < 0 || !mayLoseReplies:
 		o.Retry = 0
 	case o.Retry == 0:
-		o.Retry = defaultRetry
+		o.Retry = timeoutsPerRetry * min(cmp.Or(o.Timeout, defaultTimeout), defaultTimeout)
 	}
 	if o.Retry > 0 { // trial calls take the place of retries, and notice the end of an outage as soon
 		o.Pause = cmp.Or(o.Pause, maxBackoff)

@@ -27,6 +27,7 @@ func TestAReceiptOutlastsTheRetriesBriefly(t *testing.T) {
 	}{
 		"LIMIT p k 1 ID x TTL 7000ms":  {},
 		"LIMIT p k 1 ID x TTL 4000ms":  {options: Options{Retry: 2 * time.Second}},
+		"LIMIT p k 1 ID x TTL 2250ms":  {options: Options{Timeout: 50 * time.Millisecond}},
 		"LIMIT p k 1 ID x TTL 22000ms": {options: Options{Timeout: 20 * time.Second}},
 		"LIMIT p k 1 ID x TTL 1000ms":  {check: []Option{TTL(time.Second)}},
 		"LIMIT p k 1 ID mine":          {check: []Option{ID("mine")}},
