@@ -49,7 +49,7 @@ LOG_STATEMENTS = {"python": f'print("{REQUIRING}", flush=True)', "js": f'console
 EXPORTS = {
     "Python": "request.get_data()",
     "Node": 'await new Promise((resolve) => req.on("end", resolve).resume());',
-    "Go": "r.Body.Read(make([]byte, 1))",
+    "Go": "r.Body.Read(make([]byte, 1)); _ = time.Second",  # the import of time must stay in use
 }
 
 

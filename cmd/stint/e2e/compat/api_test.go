@@ -23,14 +23,19 @@ func exportAPI(source, to string, env []string) error {
 var inGoAPI = regexp.MustCompile(`^\./(client|client/httplimit|server/embedded)\.|` +
 	`^\./server/answer\.(\(\*)?(Decision|Limit|Fields)\b|^\./client/borrow\.Stats\b`)
 
-// TestGoAPI allows no break of the newest release's Go API.
+// announcedBreak is in the changelog: the zero Mode now lets middleware follow the policy.
+const announcedBreak = "./client.Error: value changed from 0 to 5"
+
+// TestGoAPI allows no other break of the newest release's Go API.
 func TestGoAPI(t *testing.T) {
 	t.Parallel()
 	api := filepath.Join(t.TempDir(), "api")
 	must(t, exportAPI(root, api, nil))
 	report, err := tool(root, nil, "go", "run", apidiff, "-m", "-incompatible", filepath.Join(newest.dir, "api"), api)
 	must(t, err)
-	breaks := slices.DeleteFunc(matches(`(?m)^- (.+)`, report), func(change string) bool { return !inGoAPI.MatchString(change) })
+	breaks := slices.DeleteFunc(matches(`(?m)^- (.+)`, report), func(change string) bool {
+		return !inGoAPI.MatchString(change) || change == announcedBreak
+	})
 	if len(breaks) > 0 {
 		t.Errorf("breaks of the Go API of %s:\n- %s", newest.name, strings.Join(breaks, "\n- "))
 	}
@@ -41,6 +46,12 @@ var importable = []string{
 	"client", "client/httplimit", "server/embedded",
 	"engine", "engine/calendar", "engine/limit", "engine/policy", "engine/slot", "server/answer",
 }
+
+// upgradeSteps makes the edits that the changelog asks of a program.
+var upgradeSteps = strings.NewReplacer(
+	"embedded.Config{}", "embedded.Config{Durability: embedded.DurabilityNone}",
+	`httplimit.Header("X-Api-Key")`, `httplimit.PlainHeader("X-Api-Key")`,
+)
 
 // TestGoExamples wants each importable package at its path, and runs the newest release's examples of them against
 // the working tree.
@@ -57,7 +68,7 @@ func TestGoExamples(t *testing.T) {
 	for _, file := range strings.Fields(files) {
 		text, err := tool(root, nil, "git", "show", file)
 		must(t, err)
-		text = strings.ReplaceAll(text, "embedded.Config{}", "embedded.Config{Durability: embedded.DurabilityNone}") // the changelog's upgrade step
+		text = upgradeSteps.Replace(text)
 		path := filepath.Join(t.TempDir(), "example_test.go")
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		out, err := tool(root, nil, "go", "test", "-vet=off", "-count=1", "-v", path)
