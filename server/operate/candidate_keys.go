@@ -38,6 +38,9 @@ func findNamedKeys(ctx context.Context, s Server, name string) ([]string, error)
 	}
 	all, known, err := findCandidateKeys(ctx, s, t.id)
 	if err == nil && len(known) == 0 {
+		known, err = findKeysHashedAsHeader(ctx, s, t.id)
+	}
+	if err == nil && len(known) == 0 {
 		all, known, err = findCanonicalCandidateKeys(ctx, s, t.id, all)
 	}
 	if err != nil {

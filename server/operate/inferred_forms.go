@@ -26,11 +26,32 @@ func (t *target) inferForms(ctx context.Context, s Server, typed string) error {
 	if t.name == "" || policy.IsRule(t.name) || t.forms.hasSecret() || !isValue {
 		return nil
 	}
-	uses, err := readKeyUses(ctx, s, []string{typed})
-	if err != nil || uses[0] == counted {
+	// Look the value up under the usual headers too. A sample of many keys may miss its hash, and a key that is counted
+	// as typed may be left from before the hashing.
+	commands := [][]string{{"EXISTS", typed}}
+	for _, part := range usualCredentialParts {
+		commands = append(commands, []string{"EXISTS", t.name + ":" + part + rulekey.Hash(part, caller)})
+	}
+	exist, err := sendBestEffort(ctx, s, commands...) // the hashes may be on a shard that is down
+	if err != nil {
 		return err
 	}
-	texts, err := t.sampleForms(ctx, s)
+	uses := []keyUse{counted}
+	if replyInt(exist[0]) == 0 {
+		uses, err = readKeyUses(ctx, s, []string{typed})
+	}
+	if err != nil {
+		return err
+	}
+	var texts []string
+	if uses[0] != counted {
+		texts, err = t.sampleForms(ctx, s)
+	}
+	for i, part := range usualCredentialParts {
+		if replyInt(exist[1+i]) > 0 {
+			texts = distinct(append(texts, rulekey.SecretPart(part)+"=*"))
+		}
+	}
 	for _, text := range texts {
 		if form := parseKeyForm(text); len(t.forms) == 0 || form.hasSecret() {
 			t.inferredForms = append(t.inferredForms, form)

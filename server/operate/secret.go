@@ -123,9 +123,29 @@ func findSecretHashes(ctx context.Context, s Server, value string) (hashes []str
 	return distinct(hashes), ignorePermissionError(err)
 }
 
+// usualCredentialParts are the headers that most credentials come in. Every other header hashes a value as one of them does.
+var usualCredentialParts = []string{"header:X-Api-Key", "header:Authorization"}
+
 // hashAsHeader returns the hashes that middleware gives a value in any header. The server has no rule that shows them.
-func hashAsHeader(value string) []string {
-	return distinct([]string{rulekey.Hash("header:X-Api-Key", value), rulekey.Hash("header:Authorization", value)})
+func hashAsHeader(value string) (hashes []string) {
+	for _, part := range usualCredentialParts {
+		hashes = append(hashes, rulekey.Hash(part, value))
+	}
+	return distinct(hashes)
+}
+
+// findKeysHashedAsHeader returns the keys that have a counter or an override, and a hash from hashAsHeader.
+func findKeysHashedAsHeader(ctx context.Context, s Server, value string) (keys []string, err error) {
+	for _, hash := range hashAsHeader(value) {
+		found, err := searchKeys(ctx, s, hash, "")
+		if err != nil {
+			return nil, ignorePermissionError(err)
+		}
+		for _, k := range found.Keys {
+			keys = append(keys, Unescape(k.Key))
+		}
+	}
+	return keys, nil
 }
 
 // addKeysOfSecret puts the keys that have a hash of value at the start of f.Keys, because they match exactly.

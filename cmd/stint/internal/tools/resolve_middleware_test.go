@@ -23,6 +23,25 @@ func TestAKeyThatMiddlewareHashes(t *testing.T) {
 	}
 }
 
+func TestAHashedKeyIsFoundWithoutItsPolicy(t *testing.T) {
+	d := newDesk(t, "POLICY SET api fixed-window 1 1d", "POLICY SET other fixed-window 1 1d")
+	counter := hashedKey("X-Auth-Token", apiKey)
+	d.want("call LIMIT api "+counter, "ok")
+	d.wantUnlogged("block "+apiKey, "api:"+counter+" is denied", "exit 0")
+	d.want("call DEL api:"+counter, "1")
+	d.wantUnlogged("unblock "+apiKey, "exit 0")
+	d.want("override", "!api:")
+}
+
+func TestAPlainKeyFromBeforeTheHashingDoesNotHideItsHash(t *testing.T) {
+	for _, header := range []string{"X-Api-Key", "Authorization"} {
+		d := newDesk(t, "POLICY SET api calendar-window 5 month")
+		d.want("call LIMIT api "+apiKey, "ok")
+		d.want("call LIMIT api "+hashedKey(header, apiKey), "ok")
+		d.want("block api:"+apiKey, "ambiguous", "api:"+hashedKey(header, apiKey), "exit 1")
+	}
+}
+
 func TestACredentialIsHashedBeforeItsFirstRequest(t *testing.T) {
 	for typed, counter := range map[string]string{
 		"header:x-api-key=" + apiKey: hashedKey("X-Api-Key", apiKey),
