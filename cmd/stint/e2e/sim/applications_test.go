@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
-// Applications use the Go client as its manual says, with its defaults. Unlike the billers, they never send a request
-// again, and call Settle once.
+// Applications use the Go client as its manual says, mostly with its defaults. Unlike the billers, they never repeat a
+// call, and call Settle once.
 
 const (
 	monthlyLimit = 15_000 // only the first customer reaches it
@@ -78,7 +78,11 @@ func (s *system) startApplications(d dice, m *monthEnd) *applications {
 
 func (a *application) connect(nodes harness.Group) {
 	var err error
-	a.client, err = client.New(client.Options{Addrs: nodes.Addrs(), Dial: a.Dialer(a.name), OnUnsettled: a.noteUnsettled})
+	options := client.Options{Addrs: nodes.Addrs(), Dial: a.Dialer(a.name), OnUnsettled: a.noteUnsettled}
+	if a.ownIDs { // giving up at once lets a cancellation overtake the request that a frozen node still holds
+		options.Retry = -1
+	}
+	a.client, err = client.New(options)
 	if err != nil {
 		a.T.Fatal(err)
 	}
