@@ -25,8 +25,8 @@ def allow_connections() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 5 * REQUESTS)), hard))
 
 
-def burst(port: int, requests: int = REQUESTS, window: str = ";w=12") -> None:
-    """Opens all connections, then sends all requests, and only then reads a response. window is a pattern for the end of RateLimit-Policy."""
+def burst(port: int, requests: int = REQUESTS) -> None:
+    """Opens all connections, then sends all requests, and only then reads a response."""
     with contextlib.ExitStack() as cleanup:
         connections = [cleanup.enter_context(socket.create_connection(("127.0.0.1", port), DEADLINE)) for _ in range(requests)]
         for connection in connections:
@@ -43,7 +43,7 @@ def burst(port: int, requests: int = REQUESTS, window: str = ";w=12") -> None:
     remaining = []
     for status, headers, body in responses:
         state = re.fullmatch(r'"api";r=(\d+);t=\d+', headers.get("RateLimit", ""))
-        if not state or not re.fullmatch(f'"api";q={LIMIT}{window}', headers.get("RateLimit-Policy", "")):
+        if not state or headers.get("RateLimit-Policy") != f'"api";q={LIMIT};w=12':
             raise Failure(f"a response with status {status} lacks the RateLimit headers:\n{headers}")
         if status == 200:
             remaining.append(int(state[1]))
