@@ -108,11 +108,11 @@ func (o *outcome) decodeCHECK() error {
 	for i := range o.response.Fields {
 		o.response.Fields[i], _ = headers[i].(string)
 	}
-	allowed, firstDenied := int64(1), -1
+	var allowed, firstDenied any = int64(1), int64(-1)
 	if status != http.StatusOK {
-		allowed, firstDenied = 0, slices.IndexFunc(o.rows, rowDenies)
+		allowed, firstDenied = int64(0), int64(slices.IndexFunc(o.rows, rowDenies))
 	}
-	o.reply = []any{allowed, int64(firstDenied), fields[3], o.rows}
+	copy(fields, []any{allowed, firstDenied, fields[3], fields[4]}) // in place, which saves an allowed request four allocations
 	if status == http.StatusServiceUnavailable {
 		var problem struct{ Code string }
 		_ = json.Unmarshal([]byte(o.response.Body), &problem) // the request is denied even if the body is malformed
