@@ -104,8 +104,8 @@ func (v *layerContext) endLease(p *limitCharge) {
 }
 
 // listLimitsOfAllLayers sets the fields RateLimit and RateLimit-Policy to the limits of the earlier layers, followed by
-// those of v, whose charges are given. A counter that was checked again has only its latest item. It does nothing in the
-// first layer.
+// this layer's charges, own. A counter that was checked again has only its latest item. In the first layer, the fields
+// stay as they are.
 func (v *layerContext) listLimitsOfAllLayers(h http.Header, own []limitCharge) {
 	all := v.earlierCharges()
 	if len(all) == 0 {

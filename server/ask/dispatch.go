@@ -143,7 +143,7 @@ func (d dispatcher) completePartialReplies() store.Outcome {
 func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) store.Outcome {
 	a, b := d.asker, d.batch
 	a.releaseLocalLeases(&b.Requests[i])
-	// Clients tell the outages of shards apart by the reason, and b.Why may be that of another request's shard.
+	// Clients tell the outages of shards apart by the reason, and b.Why may name another request's shard.
 	why, hasOwnReason := strings.CutPrefix(line, command.ErrDown(""))
 	if !hasOwnReason {
 		why = b.Why
