@@ -54,6 +54,8 @@ type job struct {
 	round    int   // seeds an open loop, so that all subjects of a round get the same schedule
 	n        int64 // request count, for callgrind runs and for redis-benchmark, which cannot run for a duration
 	tls      bool  // whether redis-benchmark uses TLS and the password
+
+	followers []string // addresses that share the built-in generator's connections with the leader
 }
 
 // jobResult is the throughput and latency that a load generator reports.
@@ -66,7 +68,7 @@ type jobResult struct {
 // runBuiltInGenerator sends the job with package load.
 func (j job) runBuiltInGenerator(ctx context.Context, addr string) (jobResult, error) {
 	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Denial: j.denial, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration,
-		Rate: float64(j.rate), Seed: uint64(j.rate<<16 + j.round)})
+		MoreAddrs: j.followers, Rate: float64(j.rate), Seed: uint64(j.rate<<16 + j.round)})
 	if err != nil {
 		return jobResult{}, err
 	}

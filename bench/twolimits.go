@@ -37,16 +37,12 @@ func (r *benchRun) planTwoLimits(p program) tablePlan {
 	}
 	column := func(s subject) string { return s.name + ", µs" }
 	plan := tablePlan{table: r.report.getOrAddTable(twoLimitsTable), rounds: 3}
-	for _, row := range []struct {
-		name     string
-		subjects []subject
-		shape    loadShape
-		keys     int64
-	}{
+	for _, row := range []twoLimitsRow{
 		// With manyKeys, no user comes near the limit of 100.
-		{"one node, busy", single, pipelinedShapes(1)[0], manyKeys},
-		{"three nodes, busy", replicated, pipelinedShapes(1)[0], manyKeys},
-		// The receipts from creating the keys expire during the measurement, so they must not outnumber its requests.
+		{"one node, -P 1", single, loadShape{conns: twoLimitsConns, depth: 1}, manyKeys},
+		{"one node, -P 16", single, loadShape{conns: twoLimitsConns, depth: 16}, manyKeys},
+		{"three nodes, -P 1", replicated, loadShape{conns: twoLimitsConns, depth: 1}, manyKeys},
+		{"three nodes, -P 16", replicated, loadShape{conns: twoLimitsConns, depth: 16}, manyKeys},
 		{"three nodes, 1k/s", replicated, openLoopShape(1000), fewKeys},
 	} {
 		if !r.isRowSelected(plan.name, row.name) {
@@ -58,11 +54,7 @@ func (r *benchRun) planTwoLimits(p program) tablePlan {
 			s.name += ", " + row.name
 			plan.steps = append(plan.steps, step{name: s.name, measure: func(ctx context.Context) error {
 				return r.withServers(ctx, s.deployment, func(on *server) error {
-					if err := prepareSubject(ctx, plan.table, s, on, row.keys); err != nil {
-						return err
-					}
-					// Run for longer than the receipts' TTL, to include the cost of expiring receipts.
-					_, cpu, err := r.runJob(ctx, on, job{request: s.request, loadShape: row.shape, keys: row.keys, duration: 25 * r.duration, round: plan.round})
+					cpu, err := r.measureTwoLimits(ctx, plan.table, row, s, on)
 					if err == nil {
 						plan.add(row.name, ownColumn, cpu)
 					}
@@ -73,4 +65,35 @@ func (r *benchRun) planTwoLimits(p program) tablePlan {
 	}
 	plan.addRatioColumn(r.ratioLabel, column(single[0]), column(single[1]))
 	return plan
+}
+
+// twoLimitsConns can be divided evenly among three nodes.
+const twoLimitsConns = 51
+
+type twoLimitsRow struct {
+	name     string
+	subjects []subject
+	shape    loadShape
+	keys     int64
+}
+
+// measureTwoLimits returns the CPU time of all nodes per request, in µs.
+func (r *benchRun) measureTwoLimits(ctx context.Context, t *table, row twoLimitsRow, s subject, on *server) (cpu float64, err error) {
+	if err := prepareSubject(ctx, t, s, on, row.keys); err != nil {
+		return 0, err
+	}
+	j := job{request: s.request, loadShape: row.shape, keys: row.keys, duration: 20 * r.duration, round: t.round}
+	if on.raft && j.rate == 0 { // a Redis replica takes no writes
+		for _, follower := range on.nodes[1:] {
+			j.followers = append(j.followers, follower.addr)
+		}
+	}
+	if s.request == twoLimitsCheck {
+		// Warm up for longer than the TTL, so that receipts expire as fast as they are made.
+		if _, _, err := r.runJob(ctx, on, j); err != nil {
+			return 0, fmt.Errorf("warm up: %w", err)
+		}
+	}
+	_, cpu, err = r.runJob(ctx, on, j)
+	return cpu, err
 }

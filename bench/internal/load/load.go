@@ -30,6 +30,9 @@ type Config struct {
 	Pipeline int   // requests in flight on each connection
 	Keys     int64 // key numbers are 0 to Keys-1
 
+	// MoreAddrs are the addresses of further nodes. The connections go to Addr and to each of these in turn.
+	MoreAddrs []string
+
 	TLS      *tls.Config // nil for plaintext
 	Password string      // if not empty, each connection first sends AUTH
 

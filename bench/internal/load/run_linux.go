@@ -70,7 +70,7 @@ func run(ctx context.Context, c Config) (*Result, error) {
 		_ = syscall.Close(epoll)
 	}()
 	if err := g.connectAll(ctx); err != nil {
-		return nil, fmt.Errorf("connect to %s, with %d connections open: %w", c.Addr, len(g.conns), err)
+		return nil, fmt.Errorf("connect to %s, with %d connections open: %w", g.nextAddr(), len(g.conns), err)
 	}
 	if c.PauseGC {
 		gcPercent := debug.SetGCPercent(-1)
@@ -105,8 +105,16 @@ func (g *generator) connectAll(ctx context.Context) error {
 	return nil
 }
 
+// nextAddr returns the address for the next connection.
+func (g *generator) nextAddr() string {
+	if node := len(g.conns) % (1 + len(g.MoreAddrs)); node > 0 {
+		return g.MoreAddrs[node-1]
+	}
+	return g.Addr
+}
+
 func (g *generator) connect() error {
-	addr, err := net.ResolveTCPAddr("tcp4", g.Addr)
+	addr, err := net.ResolveTCPAddr("tcp4", g.nextAddr())
 	if err != nil {
 		return err
 	}

@@ -241,3 +241,21 @@ func TestTrailerEndsEachPipelineAndIsAwaited(t *testing.T) {
 		t.Errorf("a trailer that fails: %v", err)
 	}
 }
+
+func TestConnectionsAreSpreadOverTheNodes(t *testing.T) {
+	allow := func(string) string { return ":1\r\n" }
+	nodes := []*server{serve(t, allow), serve(t, allow), serve(t, allow)}
+	c := config(nodes[0])
+	c.Conns = 6
+	c.MoreAddrs = []string{nodes[1].addr, nodes[2].addr}
+	if _, err := Run(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
+	for i, node := range nodes {
+		node.mu.Lock()
+		if len(node.requests) != 2 {
+			t.Errorf("node %d served %d connections, want 2", i, len(node.requests))
+		}
+		node.mu.Unlock()
+	}
+}
