@@ -148,7 +148,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 
 // chargeAllowed charges a request that peekRequest has allowed, and returns the part of the cost that is overage.
 func (tx *Tx) chargeAllowed(r *Request) (overage int64, err error) {
-	if p := r.Policy; r.inPlace {
+	if p := r.Policy; r.inPlace && p.Plain {
 		return 0, tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, nil)
 	}
 	tx.b.find(tx, r.Key, true)
@@ -185,7 +185,7 @@ func (tx *Tx) peekRequest(r *Request) (err error) {
 		r.Cost = min(r.Cost, limit.MaxUnits) // no cost exceeds the limit of such a tier
 	}
 	tx.b.find(tx, r.Key, true)
-	r.inPlace = tx.foundBucketMatches(r.Policy)
+	r.inPlace = tx.foundCounterMatches(r.Policy)
 	var q request
 	tx.initRequestFrom(&q, r, min(r.Cost, limit.MaxUnits), limit.Peek)
 	if q.bans && tx.v.Ban > 0 {

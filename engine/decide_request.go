@@ -28,6 +28,9 @@ type Request struct {
 	// denial from counting towards a ban.
 	MaxWait int64
 
+	// Prefetched, if not nil, was passed to Tx.Prefetch for this request. It saves work, and changes no result.
+	Prefetched *Upcoming
+
 	Decision
 
 	// DefaultTTL says that the caller gave no TTL. A billed policy then keeps the receipt for 10 minutes instead,
@@ -35,7 +38,7 @@ type Request struct {
 	DefaultTTL bool
 
 	inline  bool // see DecideInline
-	inPlace bool // the counter is a bucket that the policy can charge without a conversion
+	inPlace bool // the counter already has the policy's algorithm and limit, which a charge will keep
 	receipt receipt.Name
 	erased  int64 // the stamp of the key's erasure marker, or 0; set by lockRequests if there is a receipt name
 
@@ -136,7 +139,7 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 		tx.recordReceiptAndUsage(r, m, grants.Usage{})
 		return nil
 	}
-	r.inPlace = tx.foundBucketMatches(p)
+	r.inPlace = tx.foundCounterMatches(p)
 	var q request
 	tx.initRequestFrom(&q, r, r.Cost, m)
 	if r.inline {
@@ -165,9 +168,11 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	return nil
 }
 
-// foundBucketMatches reports whether p is a plain bucket policy and tx.v is a bucket with exactly p's limit.
-func (tx *Tx) foundBucketMatches(p *Policy) bool {
-	return p.Plain && tx.v.Kind == p.Kind && tx.v.Limit == p.Limit
+// foundCounterMatches reports whether tx.v has exactly the limit of p, which is a plain bucket or a window that does
+// not follow the calendar.
+func (tx *Tx) foundCounterMatches(p *Policy) bool {
+	isWindow := p.Kind == limit.KindFixed || p.Kind == limit.KindSliding || p.Kind == limit.KindLog
+	return (p.Plain || isWindow) && tx.v.Kind == p.Kind && tx.v.Limit == p.Limit
 }
 
 // initRequestFrom is like initRequest, but also copies the options of r.
@@ -188,11 +193,7 @@ func (tx *Tx) resolveRequests(all []Request, m limit.Mode) {
 		r := &all[i]
 		r.receipt = (receipt.Name{})
 		if r.mayHaveReceipt() {
-			key := r.Key
-			if r.Caller != nil {
-				key = r.Caller
-			}
-			r.receipt = receipt.NameOf(key, r.ID)
+			r.receipt = r.receiptName()
 		}
 		if r.Policy.Usual == nil {
 			continue

@@ -52,7 +52,8 @@
 // retired policies and the revisions that are attached to it.
 //
 //  1. A transaction on single keys holds one lock, until its next key or End.
-//  2. Several locks are taken in ascending order. Ahead takes up to eight in any order, but waits only for the first.
+//  2. Several locks are taken in ascending order. Prefetching takes up to 32 in any order, but waits for none of them,
+//     except that Ahead waits for its first.
 //  3. Code under a stripe lock may briefly take a leaf mutex, but must not block on I/O or a channel. Journal.Append is
 //     the exception. It runs under the locks so that no reader sees a change that is not recorded. Code that writes to
 //     a table directly must add its own entry to the journal record.

@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// drainStep is the number of records encoded per lock acquisition. This takes about 20 µs, which is negligible
-// next to network latency.
-const drainStep = 128
+// drainStep is the number of records encoded per lock acquisition. This takes some microseconds, for which a
+// decision on the same stripe spins.
+const drainStep = 32
 
 // stripeTable is a table to be read by a checkpoint or snapshot, with the stripe whose lock protects it.
 type stripeTable struct {

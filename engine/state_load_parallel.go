@@ -20,8 +20,6 @@ const (
 	roundBytes = 1 << 20
 	// maxHelpers is the number of helper goroutines that one decoding goroutine can keep busy.
 	maxHelpers = 3
-	// loadPrefetch is how many keys are prefetched together.
-	loadPrefetch = 32
 )
 
 // LoadAll is equivalent to calling Load for each chunk, but faster for a large state. The function chunks must pass
@@ -173,9 +171,9 @@ func (l *loader) apply(r *round, stripeIndex int) {
 	st, changes, keys := &l.ks.stripes[stripeIndex], r.changes, r.keys
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	var probes [loadPrefetch]table.Probe
+	var probes [table.MaxProbes]table.Probe
 	var sink uint64
-	for group := range slices.Chunk(r.byStripe[stripeIndex], loadPrefetch) {
+	for group := range slices.Chunk(r.byStripe[stripeIndex], table.MaxProbes) {
 		for i, at := range group {
 			q := &changes[at]
 			probes[i] = table.Probe{Table: st.tables[q.db], Hash: q.hash}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"sync"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/table"
@@ -25,43 +26,102 @@ func (ks *Keyspace) Apply(now int64, effects []byte) error {
 }
 
 func (ks *Keyspace) applyWriteSet(now int64, writeSet []byte) error {
-	r := codec.EffectReader{B: writeSet, Now: now}
-	var e codec.RawEffect
+	r := writeSetReaders.Get().(*writeSetReader)
+	defer r.free()
+	r.EffectReader = codec.EffectReader{B: writeSet, Now: now}
 	var changed *policy.Set // nil if the policies are unchanged
-	for {
-		ok, err := r.Next(&e)
-		if (e.Op != codec.EffectPolicy && changed != nil) || (!ok && changed != nil) {
-			// Policy changes come first in a write set, and are installed together.
-			ks.setPolicies(changed)
-			changed = nil
-		}
-		if !ok {
-			return err
-		}
-		if e.Op == codec.EffectPolicy {
-			if changed == nil {
-				changed = ks.policies.Load().Edit()
+	for len(r.B) > 0 {
+		effects, decodeErr := r.readGroup(ks)
+		for i := range effects {
+			e := &effects[i]
+			if e.Op == codec.EffectPolicy {
+				if changed == nil {
+					changed = ks.policies.Load().Edit()
+				}
+				if err := codec.ChangePolicies(changed, Op(e.Key[0]), e.Key[1:]); err != nil {
+					return err
+				}
+				continue
 			}
-			if err := codec.ChangePolicies(changed, Op(e.Key[0]), e.Key[1:]); err != nil {
+			// Policy changes come first in a write set, and are installed together.
+			ks.installPolicies(changed)
+			changed = nil
+			if err := ks.applyEffect(r.hashes[i], now, e); err != nil {
 				return err
 			}
-			continue
 		}
-		if e.Op == codec.EffectFlush {
-			ks.lockAll()
-			ks.flushDBRange(int(e.Db), int(e.Db))
-			ks.unlockAll()
-			continue
-		}
-		hash := ks.hash(e.Key)
-		st := ks.stripeOf(hash)
-		st.mu.Lock()
-		err = st.apply(ks, hash, now, &e)
-		st.mu.Unlock()
-		if err != nil {
-			return err
+		if decodeErr != nil {
+			return decodeErr
 		}
 	}
+	ks.installPolicies(changed)
+	return nil
+}
+
+func (ks *Keyspace) installPolicies(changed *policy.Set) {
+	if changed != nil {
+		ks.setPolicies(changed)
+	}
+}
+
+// applyEffect empties a database, or writes the key with the given hash.
+func (ks *Keyspace) applyEffect(hash uint64, now int64, e *codec.RawEffect) error {
+	if e.Op == codec.EffectFlush {
+		ks.lockAll()
+		ks.flushDBRange(int(e.Db), int(e.Db))
+		ks.unlockAll()
+		return nil
+	}
+	st := ks.stripeOf(hash)
+	st.mu.Lock()
+	err := st.apply(ks, hash, now, e)
+	st.mu.Unlock()
+	return err
+}
+
+// writeSetReader decodes a write set in groups, and prefetches the records of each group.
+type writeSetReader struct {
+	codec.EffectReader
+	effects  [table.MaxProbes]codec.RawEffect
+	hashes   [table.MaxProbes]uint64 // of the effects' keys
+	used     int                     // number of effects to clear
+	prefetch prefetchGroup
+}
+
+var writeSetReaders = sync.Pool{New: func() any { return new(writeSetReader) }}
+
+// readGroup returns the next effects. They are valid even with an error, which belongs to the effect after them.
+func (r *writeSetReader) readGroup(ks *Keyspace) (effects []codec.RawEffect, err error) {
+	n := 0
+	for ; n < len(r.effects) && len(r.B) > 0; n++ {
+		r.used = max(r.used, n+1)
+		if _, err = r.Next(&r.effects[n]); err != nil {
+			break
+		}
+		r.hashes[n] = ks.hash(r.effects[n].Key)
+	}
+	if n > 1 {
+		var probes [table.MaxProbes]table.Probe
+		for i := range n {
+			r.prefetch.aim(ks, &probes[i], r.effects[i].Db, r.hashes[i])
+		}
+		r.prefetch.load(probes[:n])
+		r.prefetch.unlock(ks, nil)
+	}
+	return r.effects[:n], err
+}
+
+// free drops the references to the write set and to stored objects, and returns r to its pool.
+func (r *writeSetReader) free() {
+	for i := range r.used {
+		e := &r.effects[i]
+		*e = codec.RawEffect{Change: e.Change}
+		if e.Change != nil {
+			*e.Change = limit.Change{}
+		}
+	}
+	r.EffectReader, r.used = codec.EffectReader{}, 0
+	writeSetReaders.Put(r)
 }
 
 // apply writes one key. The caller has locked the stripe.
@@ -91,7 +151,7 @@ func (st *stripe) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect
 	case codec.EffectDelete:
 		return nil
 	case codec.EffectLog, codec.EffectLeases, codec.EffectObject:
-		if err := applyChanges(t, hash, ref, v, now, e); err != nil {
+		if err := applyChanges(t, hash, ref, v, now, e); err != nil || v.Ban == e.V.Ban {
 			return err
 		}
 		return applyBan(t, hash, e)

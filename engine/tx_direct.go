@@ -15,7 +15,7 @@ type directBacking struct {
 	st       *stripe // the locked stripe, or nil
 	hash     uint64
 	ref      table.Ref
-	prefetch prefetchGroup
+	prefetch keysAhead
 
 	pending unjournaled
 
@@ -28,7 +28,7 @@ type directBacking struct {
 // the table. If the stripe has no table for the database, it returns nil and sets d.ref to table.NoRef.
 func (d *directBacking) lockAndLocate(tx *Tx, key []byte, decide bool) *table.Table {
 	ks, held, last := d.ks, d.st, d.hash
-	if d.prefetch.lockCount == 0 || !d.usePrefetched(key) {
+	if d.prefetch.n == 0 || !d.usePrefetched(key) {
 		d.hash = ks.hash(key)
 		if st := ks.stripeOf(d.hash); d.st != st {
 			if d.st != nil {
@@ -177,7 +177,7 @@ func (d *directBacking) policies() *policy.Set { return d.ks.policies.Load() }
 func (d *directBacking) editPolicies(change func(s *policy.Set) bool) { d.ks.editPolicies(change) }
 
 func (d *directBacking) releaseLocks() {
-	if d.prefetch.lockCount > 0 {
+	if d.prefetch.n > 0 {
 		d.unlockPrefetched(nil)
 	} else if d.st != nil {
 		d.flushJournal()

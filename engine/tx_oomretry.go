@@ -23,7 +23,7 @@ func (d *directBacking) reclaimKeepingLocks(now int64) (more bool) {
 	now = min(now, d.ks.Latest())
 	for i := range d.ks.stripes {
 		switch st := &d.ks.stripes[i]; {
-		case st == d.st || d.prefetch.hasLocked(st):
+		case st == d.st || d.prefetch.hasLocked(i):
 			more = st.reclaimExpired(now) || more
 		case st.mu.TryLock():
 			more = st.reclaimExpired(now) || more

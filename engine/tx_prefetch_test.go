@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // free reports whether no stripe of ks is locked.
@@ -184,5 +185,56 @@ func TestAnAnnouncedKeyStaysLockedForItsSecondUse(t *testing.T) {
 	tx.End()
 	if !free(ks) {
 		t.Error("a lock is held after the end")
+	}
+}
+
+// TestPrefetchChangesNoResult also gives requests the Upcoming of another request, whose receipt they must not get.
+func TestPrefetchChangesNoResult(t *testing.T) {
+	log := NewPolicy(policy.Policy{Kind: limit.KindLog, Limit: limit.WindowLimit{Limit: 5, Period: 10e9}.Params(), Scale: 100})
+	rapid.Check(t, func(t *rapid.T) {
+		stripes := rapid.SampledFrom([]int{1, 64, 1024}).Draw(t, "stripes")
+		a, _ := New(Options{Shards: stripes, Track: true})
+		b, _ := New(Options{Shards: stripes})
+		now := int64(1e18)
+		for range rapid.IntRange(1, 10).Draw(t, "groups") {
+			now += rapid.Int64Range(0, 8e9).Draw(t, "pause")
+			a.Sweep(stripes)
+			upcoming := make([]Upcoming, rapid.IntRange(1, 2*MaxUpcoming+1).Draw(t, "requests"))
+			for i := range upcoming {
+				upcoming[i].Key = fmt.Appendf(nil, "key%d", rapid.IntRange(0, 20).Draw(t, "key"))
+				if id := rapid.IntRange(0, 4).Draw(t, "id"); id > 0 {
+					upcoming[i].ID = fmt.Append(nil, id)
+				}
+			}
+			ta, tb := a.Begin(now), b.Begin(now)
+			ta.Prefetch(upcoming)
+			if !free(a) {
+				t.Fatal("Prefetch has kept a lock")
+			}
+			for i, u := range upcoming {
+				want := Request{Policy: &log, Key: u.Key, ID: u.ID, Cost: 1, TTL: 5e9}
+				got := want
+				got.Prefetched = &upcoming[rapid.SampledFrom([]int{i, i, 0}).Draw(t, "upcoming")]
+				errGot, errWant := ta.Decide(&got, limit.Consume), tb.Decide(&want, limit.Consume)
+				if got.Decision != want.Decision || errGot != errWant {
+					t.Fatalf("%+v %v, want %+v %v", got.Decision, errGot, want.Decision, errWant)
+				}
+			}
+			ta.End()
+			tb.End()
+		}
+	})
+}
+
+// Prefetch takes its locks in any order, so waiting for one could deadlock.
+func TestPrefetchSkipsBusyStripes(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	upcoming := []Upcoming{{Key: []byte("a"), ID: []byte("1")}, {Key: []byte("b")}}
+	ks.lockAll()
+	ks.Begin(1).Prefetch(upcoming)
+	ks.unlockAll() // panics if Prefetch has released a lock that it did not take
+	tx := ks.Begin(1)
+	if n := testing.AllocsPerRun(100, func() { tx.Prefetch(upcoming) }); n > 0 {
+		t.Errorf("%v allocations, want 0", n)
 	}
 }

@@ -60,6 +60,22 @@ func (g *Log) Bytes() int {
 	return logBytes + len(g.ring)*entryBytes
 }
 
+// PrefetchLogs loads the fields and both ends of each log into the CPU cache, so that the cache misses of several logs
+// overlap. The caller must store the result, or the compiler may drop the loads.
+func PrefetchLogs(logs []*Log) (sum uint64) {
+	for _, g := range logs {
+		if g != nil {
+			sum += uint64(len(g.ring) + cap(g.tail)) // a Log spans two cache lines
+		}
+	}
+	for _, g := range logs {
+		if g.Len() > 0 {
+			sum += g.entry(0).Sum + g.entry(g.n-1).Sum
+		}
+	}
+	return sum
+}
+
 func (g *Log) entry(i int) *LogEntry {
 	if t := i - (g.n - len(g.tail)); t >= 0 && g.parent != nil {
 		return &g.tail[t]

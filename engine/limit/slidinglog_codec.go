@@ -5,12 +5,15 @@ package limit
 func (g *Log) Append(dst []byte) []byte {
 	n := g.Len()
 	dst = appendUvarint(dst, int64(n))
-	before := int64(0)
+	if n == 0 {
+		return dst
+	}
+	before := LogEntry{Sum: g.base}
 	for i := range n {
-		at, cost := g.At(i)
-		dst = appendUvarint(dst, at-before)
-		dst = appendUvarint(dst, cost)
-		before = at
+		e := *g.entry(i)
+		dst = appendUvarint(dst, e.At-before.At)
+		dst = appendUvarint(dst, int64(e.Sum-before.Sum))
+		before = e
 	}
 	return dst
 }

@@ -78,19 +78,28 @@ func leadingNetworkLen(text []byte) int {
 	return 0
 }
 
-// updateCRC16 adds data to a running CRC-16/XMODEM checksum.
+// updateCRC16 adds data to a running CRC-16/XMODEM checksum. It takes four bytes at a time (slicing-by-4), because
+// each step must wait for the previous one.
 func updateCRC16(sum uint16, data []byte) uint16 {
+	t := &crcTables
+	for ; len(data) >= 4; data = data[4:] {
+		sum = t[3][byte(sum>>8)^data[0]] ^ t[2][byte(sum)^data[1]] ^ t[1][data[2]] ^ t[0][data[3]]
+	}
 	for _, b := range data {
-		sum = sum<<8 ^ crcTable[byte(sum>>8)^b]
+		sum = sum<<8 ^ t[0][byte(sum>>8)^b]
 	}
 	return sum
 }
 
-var crcTable = func() (t [256]uint16) {
-	for i := range t {
-		t[i] = uint16(i) << 8
-		for range 8 {
-			t[i] = t[i]<<1 ^ t[i]>>15*0x1021
+// crcTables[n][b] is the checksum of the byte b followed by n zero bytes.
+var crcTables = func() (t [4][256]uint16) {
+	for b := range t[0] {
+		sum := uint16(b) << 8
+		for n := range t {
+			for range 8 {
+				sum = sum<<1 ^ sum>>15*0x1021
+			}
+			t[n][b] = sum
 		}
 	}
 	return t

@@ -1,6 +1,7 @@
 package slot
 
 import (
+	"math/rand/v2"
 	"testing"
 )
 
@@ -41,5 +42,24 @@ func TestHashingDoesNotAllocate(t *testing.T) {
 	name, key := []byte("api"), []byte("alice")
 	if n := testing.AllocsPerRun(100, func() { OfNamed(name, key) }); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestTheChecksumIsThatOfOneBitAtATime(t *testing.T) {
+	random := rand.NewChaCha8([32]byte{})
+	for size := range 40 {
+		data := make([]byte, size)
+		random.Read(data)
+		start := uint16(random.Uint64())
+		want := start
+		for _, b := range data {
+			want ^= uint16(b) << 8
+			for range 8 {
+				want = want<<1 ^ want>>15*0x1021
+			}
+		}
+		if got := updateCRC16(start, data); got != want {
+			t.Errorf("%x after %x: got %x, want %x", data, start, got, want)
+		}
 	}
 }

@@ -34,6 +34,10 @@ type Request struct {
 	Audited bool
 
 	Caller *Caller // nil if the command does not need to know its caller
+
+	// Parsed, if not nil, is Args in the form that the Executor would parse them into. It never leaves this process.
+	// Whoever changes Args must clear it.
+	Parsed any
 }
 
 // Outcome says whether a batch was applied.

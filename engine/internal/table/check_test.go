@@ -125,8 +125,8 @@ func (t *Table) check() error {
 	for flag, l := range map[uint8]*refList{t.dirty.cur: &t.dirty.refs, t.dirty.old: &t.dirty.pending.refs} {
 		for c := l.head; c != nil; c = c.next {
 			bytes += refChunkBytes
-			listed[flag] += int(c.end - c.from)
 		}
+		listed[flag] = len(refs(l))
 		if listed[flag] != l.n {
 			return fmt.Errorf("%d refs listed, counted %d", listed[flag], l.n)
 		}
@@ -147,7 +147,14 @@ func (t *Table) check() error {
 
 func refs(l *refList) (all []Ref) {
 	for c := l.head; c != nil; c = c.next {
-		all = append(all, c.refs[c.from:c.end]...)
+		from, end := 0, chunkRefs
+		if c == l.head {
+			from = l.from
+		}
+		if c == l.tail {
+			end = l.end
+		}
+		all = append(all, c.refs[from:end]...)
 	}
 	return all
 }

@@ -245,6 +245,7 @@ func (t *Table) nextPendingSlot() []byte {
 		for end := min(int(page.carved)*size, at+drainGap*size); at < end; at += size {
 			if page.data[at+offFlags]&d.old != 0 {
 				p.slot = at + size
+				t.prefetchForScan(int(p.page), at, d.old)
 				return page.data[at:]
 			}
 		}

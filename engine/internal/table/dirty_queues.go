@@ -13,43 +13,47 @@ import (
 type refList struct {
 	n          int
 	head, tail *refChunk
+
+	// The position of the oldest ref in head, and the end of the refs in tail. They are not in the chunks, so that a
+	// push does not wait for a cache miss.
+	from, end int
 }
 
 type refChunk struct {
-	next      *refChunk
-	from, end uint32
-	refs      [250]Ref
+	next *refChunk
+	refs [chunkRefs]Ref
 }
+
+const chunkRefs = 250
 
 const refChunkBytes = 1024 // the Go allocator's size class for a refChunk
 
 var refChunks = sync.Pool{New: func() any { return new(refChunk) }}
 
 func (l *refList) push(a *memAccount, r Ref) {
-	c := l.tail
-	if c == nil || int(c.end) == len(c.refs) {
-		c = refChunks.Get().(*refChunk)
-		c.next, c.from, c.end = nil, 0, 0
+	if l.tail == nil || l.end == chunkRefs {
+		c := refChunks.Get().(*refChunk)
+		c.next = nil
 		a.forceReserve(refChunkBytes)
 		if l.tail == nil {
 			l.head = c
 		} else {
 			l.tail.next = c
 		}
-		l.tail = c
+		l.tail, l.end = c, 0
 	}
-	c.refs[c.end] = r
-	c.end++
+	l.tail.refs[l.end] = r
+	l.end++
 	l.n++
 }
 
 func (l *refList) pop(a *memAccount) Ref {
 	c := l.head
-	r := c.refs[c.from]
-	c.from++
+	r := c.refs[l.from]
+	l.from++
 	l.n--
-	if c.from == c.end {
-		l.head = c.next
+	if l.from == chunkRefs || l.n == 0 {
+		l.head, l.from = c.next, 0
 		if l.head == nil {
 			l.tail = nil
 		}

@@ -42,6 +42,7 @@ func (t *Table) scanAndSetFlags(cursor uint64, slots int, flags uint8, f func(ke
 			}
 			slots--
 			if rec := p.data[at:]; kindOf(rec) != limit.None {
+				t.prefetchForScan(n, at, 0)
 				rec[offFlags] |= flags
 				if flags&flagPersisted != 0 {
 					t.markDumpInPatch(rec)

@@ -96,6 +96,7 @@ type slab struct {
 	count       [maxClasses]uint32 // number of pages in each size class
 	spare       [pageSizes][]byte  // one empty page of each size; avoids garbage when a key is repeatedly created and deleted
 	sweepCursor int                // page cursor of the expiry sweep
+	lastClass   uint8              // size class of the last allocation
 }
 
 func (s *slab) init(a *memAccount) {
@@ -115,6 +116,7 @@ func (s *slab) slot(ref Ref) []byte {
 // alloc allocates a slot of a size class, or returns false if the budget is used up. The slot's contents are
 // undefined, except for its flags.
 func (s *slab) alloc(class uint8) (Ref, bool) {
+	s.lastClass = class
 	n := s.partial[class]
 	if n == 0 {
 		n = s.newPage(class)
@@ -137,6 +139,19 @@ func (s *slab) alloc(class uint8) (Ref, bool) {
 		s.unlinkPartialPage(n)
 	}
 	return Ref(n<<refBits | uint32(offset/slotUnit)), true
+}
+
+// nextFreeSlot returns the slot that another allocation like the last one would get, or nil if that needs a new page.
+func (s *slab) nextFreeSlot() []byte {
+	p := &s.pages[s.partial[s.lastClass]]
+	if p.data == nil {
+		return nil
+	}
+	offset := int(p.carved) * p.slotSize()
+	if p.free != 0 {
+		offset = int(p.free-1) * slotUnit
+	}
+	return p.data[offset:][:p.slotSize()]
 }
 
 // release frees a slot, and its page if that was the last record in it.

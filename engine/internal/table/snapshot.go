@@ -101,6 +101,7 @@ func (t *Table) nextSnapshotSlot() []byte {
 		at := (f.slot + size - 1) / size * size
 		if at < int(p.carved)*size {
 			f.slot = at + size
+			t.prefetchForScan(f.page, at, 0)
 			return p.data[at:]
 		}
 	}

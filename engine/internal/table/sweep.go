@@ -106,9 +106,8 @@ func (t *Table) freeExpiredInPage(n uint32, now int64, keep Ref) (freed int) {
 			if kindOf(rec) == limit.None {
 				continue
 			}
-			t.readValue(rec, &t.value)
 			ref := Ref(n<<refBits | uint32(at/slotUnit))
-			if expiry := t.value.Expiry(); expiry > now || ref == keep {
+			if expiry := t.expiryOf(rec); expiry > now || ref == keep {
 				minExpiry = min(minExpiry, expiry)
 			} else {
 				expired = append(expired, ref)
@@ -123,6 +122,15 @@ func (t *Table) freeExpiredInPage(n uint32, now int64, keep Ref) (freed int) {
 	return freed
 }
 
+// expiryOf returns when a record expires. It may overwrite t.value.
+func (t *Table) expiryOf(rec []byte) int64 {
+	if kindOf(rec) == limit.KindReceipt { // the fast path for the records that expire most often
+		return banExpiryOf(rec)
+	}
+	t.readValue(rec, &t.value)
+	return t.value.Expiry()
+}
+
 // Swept is how many expired records were freed since the table was made.
 func (t *Table) Swept() int64 { return t.swept }
 
@@ -134,7 +142,7 @@ func (t *Table) deleteExpired(expired []Ref) {
 	for i, ref := range expired {
 		probes[i] = Probe{Table: t, Hash: t.hash(keyOf(t.slab.slot(ref)))}
 	}
-	t.sink += prefetchLines(probes[:len(expired)])
+	t.sink += prefetchLinesForRemoval(probes[:len(expired)])
 	for i, ref := range expired {
 		rec := t.slab.slot(ref)
 		t.Delete(probes[i].Hash, ref, rec[offFlags]&t.dirty.cur != 0 || t.isPatchable(rec))

@@ -90,8 +90,9 @@ type Table struct {
 
 	persistent int // number of Redis values without a TTL
 
-	value limit.Value // passed to callbacks; a local variable would escape to the heap
-	sink  uint64      // receives prefetched values, so that the compiler keeps the loads
+	value   limit.Value // passed to callbacks; a local variable would escape to the heap
+	scanned scanWindow
+	sink    uint64 // receives prefetched values, so that the compiler keeps the loads
 }
 
 // New makes an empty table, which takes about 2 KiB.
