@@ -17,8 +17,9 @@ import (
 
 var checkName, limitAllName = []byte("CHECK"), []byte("LIMITALL")
 
-// AskChecks is like Ask, but the batch may contain CHECK commands, which must be well-formed. Each CHECK is decided
-// as a LIMITALL in the same batch, so a pipeline shares one commit.
+// AskChecks is like Ask, but the batch may contain CHECK commands, which command.MalformedCheckError must accept.
+// Each CHECK is decided as a LIMITALL in the same batch, so a pipeline shares one commit. If this process decides it,
+// the parsed check and its rows are passed as a check.Call.
 func (a *Asker) AskChecks(b *Batch) store.Outcome {
 	a.rewriteChecks(b)
 	return a.Ask(b)
@@ -64,7 +65,7 @@ type checkBatch struct {
 	sent      []store.Request // the requests as the client sent them
 	requests  []store.Request // the requests as passed to the store
 	fromCheck []bool
-	checks    []check.Check
+	checks    []check.Call
 
 	ids     map[uint64]bool // hashes of request IDs; scratch space for countBeforeDependentSettle
 	encoder check.Encoder
@@ -72,8 +73,9 @@ type checkBatch struct {
 	charged bool   // renderError may have charged a check after the batch itself ran
 	now     time.Time
 
+	prefetchedEnd int // the counters of the checks before this index were prefetched for the describer
+
 	// Scratch space for the CHECK that is being rendered.
-	rows      []check.Row
 	decision  answer.Decision
 	describer rowDescriber
 	responder check.Responder
@@ -94,7 +96,7 @@ func (c *checkBatch) free() {
 	}
 	clear(c.requests)
 	c.encoder.Reset()
-	c.batch, c.sent, c.charged = nil, nil, false
+	c.batch, c.sent, c.charged, c.prefetchedEnd = nil, nil, false, 0
 	checkBatches.Put(c)
 }
 
@@ -109,8 +111,12 @@ func (c *checkBatch) encodeChecks(sent []store.Request) {
 		r := &c.requests[i]
 		c.fromCheck[i] = r.Cmd == checkIndex
 		if c.fromCheck[i] {
-			c.checks[i].SplitCheck(r.Args)
-			r.Cmd, r.Args = limitAllIndex, c.encoder.LimitAll(&c.checks[i])
+			call := &c.checks[i]
+			call.Parse(check.CmdCheck, r.Args)
+			r.Cmd, r.Args = limitAllIndex, c.encoder.LimitAll(&call.Check)
+			if call.Err == nil { // the store reports an error as it finds it in the LIMITALL
+				r.Parsed = call
+			}
 		}
 	}
 }
@@ -148,7 +154,7 @@ func (c *checkBatch) countBeforeDependentSettle() int {
 // renderReplies replaces the store's replies in Out[start:] with the replies for the client.
 func (c *checkBatch) renderReplies(start int) {
 	b := c.batch
-	c.replies, c.now = append(c.replies[:0], b.Out[start:]...), time.Now()
+	c.replies, c.now = append(c.replies[:0], b.Out[start:]...), check.TimeFor(c.asker.Fields)
 	rest, w := c.replies, resp.Writer{B: b.Out[:start]}
 	for i := range b.Requests {
 		w.Proto = b.Requests[i].Proto
@@ -169,14 +175,24 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 		check.WriteFallbackMark(w, string(line))
 		replies = answer
 	}
-	parsed, reader := &c.checks[i], check.NewReader(replies)
-	rows, encodedRows, err := reader.RowsAndBytes(check.CmdLimitAll, c.rows[:0])
-	c.rows = rows
-	if err != nil || len(rows) != len(parsed.Limits) {
-		size := check.ReplySize(replies)
-		c.renderError(w, i, convertReaderError(err), replies[:size])
-		return replies[size:]
+	parsed := &c.checks[i]
+	var encodedRows []byte
+	rest, decidedHere := check.CutRowsInCall(replies)
+	if !decidedHere {
+		reader := check.NewReader(replies)
+		var err error
+		parsed.Rows, encodedRows, err = reader.RowsAndBytes(check.CmdLimitAll, parsed.Rows[:0])
+		if err != nil || len(parsed.Rows) != len(parsed.Limits) {
+			size := check.ReplySize(replies)
+			c.renderError(w, i, convertReaderError(err), replies[:size])
+			return replies[size:]
+		}
+		rest = reader.Rest()
+		if end := len(c.batch.Requests); i >= c.prefetchedEnd {
+			c.prefetchedEnd = i + c.describer.prefetchCounters(c.asker, c.requests[i:end], c.checks[i:end])
+		}
 	}
+	rows := parsed.Rows
 	var note failureNote
 	if c.batch.notes != nil { // avoids the cost of a map lookup in the common case
 		note = c.batch.notes[i]
@@ -186,9 +202,6 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
 	if !d.Allowed {
 		changed = mapAddressReasonToBlocked(rows) // overwrites nothing: mapRepeatReasonToOK returns false for a denial
-	}
-	if slices.ContainsFunc(rows, func(r check.Row) bool { return r.WaitMs < 0 && r.Reason == check.ReasonQuota }) {
-		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // parse the costs, which distinguish an exhausted balance from a request that is too large
 	}
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
 	c.describer.beginTx(c.asker, c.requests[i].DB, parsed.Limits)
@@ -202,7 +215,7 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 		code = check.CodeOutcomeUnknown
 	}
 	c.responder.WriteCheckReply(w, c.asker.Fields, d, code, c.now, parsed.WithModes)
-	if changed {
+	if changed || decidedHere {
 		check.WriteRows(w, rows)
 	} else {
 		w.B = append(w.B, encodedRows...)
@@ -210,7 +223,7 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	if parsed.WithModes {
 		c.writeFailureModes(w, parsed.Limits, rows)
 	}
-	return reader.Rest()
+	return rest
 }
 
 // renderError writes the reply to CHECK i after its LIMITALL returned an error. If only some limits caused the
@@ -227,8 +240,7 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	q := newQuery(c.asker, c.requests[i].DB)
 	defer q.free()
 	q.batch.DefersSync = c.batch.DefersSync // this may run on an event loop
-	parsed := &c.checks[i]
-	parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // the costs have not been parsed yet
+	parsed := &c.checks[i].Check
 	var r result
 	if len(c.batch.Requests) > 1 && len(parsed.Limits) > 1 && hasIDOrMaxWait(parsed) {
 		r = q.decideCheck(parsed) // start over: other requests in the batch may have used up a limit since the LIMITALL ran

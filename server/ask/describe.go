@@ -2,11 +2,11 @@ package ask
 
 import (
 	"bytes"
-	"time"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/limitview"
@@ -18,8 +18,10 @@ type rowDescriber struct {
 	asker *Asker
 	tx    engine.Tx
 	own   engine.Policy // scratch: a rule's limit with its overrides, or a copy of a policy with the caller's address set
-	bare  engine.Policy // scratch: a policy without options
+	share policy.Policy // scratch: a bucket with this node's share of the rate
 	key   []byte
+
+	upcoming []engine.Upcoming // see prefetchCounters
 
 	limits        []check.Limit // all limits of the command being described
 	unlessBlocked []byte        // the command's UNLESSBLOCKED address, or nil; set it after beginTx
@@ -45,13 +47,13 @@ func (d *rowDescriber) describeRow(l *answer.Limit, lim *check.Limit, row *check
 		Allowed: row.Allowed > 0, Quota: row.Limit, Remaining: row.Remaining,
 		Wait: check.Duration(row.WaitMs), Reset: check.Duration(row.ResetMs), Reason: string(row.Reason),
 	}
-	d.describePolicy(l, lim)
+	d.describePolicy(l, lim, row)
 	inShadow := (l.Shadow && l.Allowed) || row.Reason == check.ReasonShadow // check the row too, because a follower's copy of the policy may be stale
 	l.Shadow = inShadow || lim.Handling.OnlyObserves() || row.Reason == check.ReasonError
 }
 
 // describePolicy adds details from this node's copy of lim's policy to l.
-func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
+func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit, row *check.Row) {
 	p := d.findPolicy(lim)
 	if p == nil { // the policy was just deleted, or exists only in the policies file
 		l.Name = string(check.PolicyName(lim.Policy))
@@ -76,7 +78,7 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 	}
 	by, reason := &p.Policy, check.Reason(l.Reason)
 	if reason == check.ReasonLocal && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // report this node's share of the rate
-		d.bare.Policy, by = *by, &d.bare.Policy
+		d.share, by = *by, &d.share
 		// End the transaction first, to avoid a deadlock. Asker.Nodes waits until the current log entry is applied,
 		// and that entry may need the stripe that d.tx has locked.
 		d.tx.End()
@@ -87,12 +89,17 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 		spent := reason == check.ReasonQuota && l.Wait == answer.Never && (prepaid || d.sumCosts(lim) <= l.Quota)
 		l.Lifetime = l.Lifetime || l.Quota == 0 || spent
 	}
-	if reason == check.ReasonOK && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
+	if reason != check.ReasonOK || !engine.HasNextUnit(p.Kind) {
+		return
+	}
+	nextMs := row.NextMs
+	if !row.HasNext { // read this node's state, which gives 0 if it disagrees with the row, as on a lagging follower
 		if counter == nil {
 			counter = d.storedKey(lim)
 		}
-		l.Next = d.timeUntilNextUnit(l, by, counter)
+		nextMs = d.tx.NextUnitMs(p, counter, l.Remaining)
 	}
+	l.Next = min(check.Duration(nextMs), l.Reset)
 }
 
 func (d *rowDescriber) findPolicy(lim *check.Limit) *engine.Policy {
@@ -151,14 +158,22 @@ func (d *rowDescriber) storedKey(lim *check.Limit) []byte {
 	return d.key
 }
 
-// timeUntilNextUnit returns the time until a sliding window or log has one more unit available. The reply lacks
-// this value, so it is read from this node's state. The result is 0 if the local state disagrees with the reply, as
-// on a lagging follower.
-func (d *rowDescriber) timeUntilNextUnit(l *answer.Limit, p *policy.Policy, key []byte) time.Duration {
-	d.bare = engine.NewPolicy(policy.Policy{Kind: p.Kind, Limit: p.Limit, Scale: p.Scale})
-	next, err := d.tx.Limit(&d.bare, key, max(0, l.Remaining)+1, limit.Peek, nil)
-	if err != nil || next.Remaining != l.Remaining || next.WaitMs < 0 {
-		return 0
+// prefetchCounters prefetches the counters that describing the rows of other nodes will read. It covers some leading
+// calls, and returns how many.
+func (d *rowDescriber) prefetchCounters(a *Asker, requests []store.Request, calls []check.Call) (covered int) {
+	d.beginTx(a, 0, nil)
+	defer d.endTx()
+	d.upcoming, d.key = d.upcoming[:0], d.key[:0]
+	for ; covered < len(calls) && len(d.upcoming) < engine.MaxUpcoming; covered++ {
+		for i := range calls[covered].Limits {
+			l := &calls[covered].Limits[i]
+			if p := d.tx.Policy(check.PolicyName(l.Policy)); p != nil && engine.HasNextUnit(p.Kind) {
+				begin := len(d.key) // earlier keys stay valid even if append reallocates
+				d.key = l.AppendStoredKey(d.key)
+				d.upcoming = append(d.upcoming, engine.Upcoming{Key: d.key[begin:], DB: requests[covered].DB})
+			}
+		}
 	}
-	return min(check.Duration(next.WaitMs), l.Reset)
+	d.tx.Prefetch(d.upcoming)
+	return covered
 }

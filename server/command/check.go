@@ -69,6 +69,20 @@ var enforceCommands = []Command{{
 	Run: runEnforce,
 }}
 
+// MalformedCheckError returns the error for a CHECK that is too malformed to convert to LIMITALL, or "". LIMITALL does
+// the remaining validation.
+func MalformedCheckError(cmd *Command, args [][]byte) string {
+	if check.HasCheckForm(args) {
+		return ""
+	}
+	c := check.Parse(check.CmdCheck, args)
+	defer c.Free()
+	if c.Err.Usage {
+		return "ERR syntax error: want " + cmd.Usage()
+	}
+	return c.Err.Line(false)
+}
+
 // keyExtractor returns the Command.Keys function for cmd.
 func keyExtractor(cmd check.Command) func(args [][]byte) [][]byte {
 	return limitArgExtractor(cmd, func(l *check.Limit) []byte { return l.Key })

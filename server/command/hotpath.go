@@ -210,9 +210,7 @@ func (c *Ctx) prefetchKeys(commands []*Command, requests []store.Request) int {
 			}
 		}
 	}
-	if n == 0 {
-		return c.prefetchLimitAll(commands, requests)
-	} else if n == 1 {
+	if n < 2 {
 		return 1
 	}
 	c.Tx.Select(requests[0].DB)

@@ -6,15 +6,14 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // runLimitAll runs LIMITALL. CHECK also reaches the store as a LIMITALL.
 func runLimitAll(c *Ctx) {
-	parsed, scratch := c.parseCheck(), c.scratch()
+	parsed, scratch := c.currentLimitAll(), c.scratch()
 	var requestOf [MaxLimits]uint8
-	if rejected := c.buildRequests(parsed, &requestOf); rejected >= 0 {
+	if rejected := c.buildRequests(&parsed, &requestOf); rejected >= 0 {
 		return
 	}
 	all := scratch.requests
@@ -27,9 +26,14 @@ func runLimitAll(c *Ctx) {
 		c.W.Error(ErrEngine(err))
 		return
 	}
-	scratch.rows = slices.Grow(scratch.rows[:0], len(parsed.Limits))[:len(parsed.Limits)]
-	for i := range scratch.rows {
-		row, r, failedBy := &scratch.rows[i], &all[requestOf[i]], policy.FailDefault
+	result := &scratch.rows
+	if parsed.call != nil {
+		result = &parsed.call.Rows
+	}
+	rows := slices.Grow((*result)[:0], len(parsed.Limits))[:len(parsed.Limits)]
+	*result = rows
+	for i := range rows {
+		row, r, failedBy := &rows[i], &all[requestOf[i]], policy.FailDefault
 		if failed != nil {
 			failedBy = failed[requestOf[i]].mode
 		}
@@ -38,21 +42,29 @@ func runLimitAll(c *Ctx) {
 		if row.HasLease && denied < 0 {
 			row.Lease = grantedLease(r)
 		}
+		row.HasNext = parsed.call != nil && row.Reason == check.ReasonOK && engine.HasNextUnit(r.Policy.Kind)
+		if row.HasNext { // now, before another request changes the counter
+			row.NextMs = c.Tx.NextUnitMs(r.Policy, r.Key, r.Remaining)
+		}
 	}
-	for i := 0; denied >= 0 && parsed.UnlessBlocked != nil && i < len(scratch.rows); i++ {
-		attributeBlockToAddress(&scratch.rows[i], &parsed.Limits[i], &all[requestOf[i]].Decision)
+	for i := 0; denied >= 0 && parsed.UnlessBlocked != nil && i < len(rows); i++ {
+		attributeBlockToAddress(&rows[i], &parsed.Limits[i], &all[requestOf[i]].Decision)
 	}
 	if failed != nil {
-		c.countUnrecordedUsage(parsed, scratch.rows)
+		c.countUnrecordedUsage(parsed.Check, rows)
 	}
-	check.WriteLimitAllReply(&c.W, scratch.rows)
+	if parsed.call != nil {
+		check.WriteRowsInCall(&c.W)
+	} else {
+		check.WriteLimitAllReply(&c.W, rows)
+	}
 }
 
 // buildRequests builds the engine requests for a LIMITALL in policyScratch.requests. Limits with the same policy
 // and key are merged into one request under the lowest of their tiers, and requestOf maps each limit to its
 // request. It returns −1 on success. Otherwise it writes the error reply and returns the index of the invalid
 // limit.
-func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (rejected int) {
+func (c *Ctx) buildRequests(parsed *groupedCheck, requestOf *[MaxLimits]uint8) (rejected int) {
 	scratch := c.scratch()
 	scratch.requests, scratch.inlines, scratch.keyBuf = scratch.requests[:0], scratch.inlines[:0], scratch.keyBuf[:0]
 	if parsed.Err != nil && parsed.Err.Limit < 0 {
@@ -62,6 +74,7 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 	scratch.copies = scratch.copies[:0]
 	for i := range parsed.Limits {
 		l := &parsed.Limits[i]
+		id := parsed.IDOf(l)
 		p, key := c.resolveLimit(parsed, i)
 		if p == nil {
 			return i
@@ -78,12 +91,15 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 		if at == len(scratch.requests) {
 			scratch.requests = append(scratch.requests, engine.Request{})
 			r := &scratch.requests[at]
-			r.Policy, r.Key, r.ID, r.MaxWait = c.withFailureMode(p, i), key, l.ID, parsed.MaxWait.Nanos
+			r.Policy, r.Key, r.ID, r.MaxWait = c.withFailureMode(p, i), key, id, parsed.MaxWait.Nanos
 			r.Caller = caller
+			if parsed.upcoming != nil {
+				r.Prefetched = &parsed.upcoming[i]
+			}
 			if c.Tx != nil { // a decision by a failure mode stores no receipt
 				r.TTL, r.DefaultTTL = parsed.TTL.Nanos, parsed.TTL.Word == nil
 			}
-		} else if string(scratch.requests[at].ID) != string(l.ID) {
+		} else if string(scratch.requests[at].ID) != string(id) {
 			c.W.Error(errDifferentIDs(l, p))
 			return i
 		} else if check.IsLower(&p.Policy, &scratch.requests[at].Policy.Policy) {
@@ -99,7 +115,7 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 
 // resolveLimit returns the policy and the stored key of limit i, or nil if the limit is invalid. On failure it
 // writes the error reply.
-func (c *Ctx) resolveLimit(parsed *check.Check, i int) (_ *engine.Policy, key []byte) {
+func (c *Ctx) resolveLimit(parsed *groupedCheck, i int) (_ *engine.Policy, key []byte) {
 	l, scratch := &parsed.Limits[i], c.scratch()
 	p, ok := c.resolvePolicy(l.Policy, l.Key)
 	if !ok {
@@ -113,19 +129,22 @@ func (c *Ctx) resolveLimit(parsed *check.Check, i int) (_ *engine.Policy, key []
 		p = &scratch.inlines[len(scratch.inlines)-1]
 	}
 	if parsed.UnlessBlocked != nil {
-		p = c.withUnlessBlockedAddress(p, parsed)
+		p = c.withUnlessBlockedAddress(p, parsed.Check)
 	}
-	if isValidPolicyKey(l.Policy, l.Key) {
-		key = scratch.addCounterKey(l.Policy, l.Key)
-	} else {
+	switch {
+	case !isValidPolicyKey(l.Policy, l.Key):
 		key = c.blockedAddressKey(p, l.Policy, limit.Consume)
+	case parsed.upcoming != nil:
+		key = parsed.upcoming[i].Key
+	default:
+		key = scratch.addCounterKey(l.Policy, l.Key)
 	}
 	switch leases := p.Kind == limit.KindLeases; {
 	case key == nil:
 		c.W.Error(ErrNamedKey(l.Policy, l.Key))
 	case parsed.Err != nil && parsed.Err.Limit == i:
 		c.requireValidSyntax(parsed.Err, leases)
-	case leases && l.ID == nil:
+	case leases && parsed.IDOf(l) == nil:
 		c.W.Error("ERR policy " + policy.Quote(l.Policy) + " limits concurrency: write ID and the id of a lease after its key and cost")
 	default:
 		return p, key
@@ -141,30 +160,3 @@ func errDifferentIDs(l *check.Limit, p *engine.Policy) string {
 	return "ERR policy " + policy.Quote(l.Policy) + " and key " + policy.Quote(l.Key) + " are given twice with different " + what + " ids: use one id for both"
 }
 
-// prefetchLimitAll loads the first key of each upcoming LIMITALL into the CPU cache, so that their cache misses
-// overlap. Unlike prefetchKeys it keeps no locks, because LimitAll must lock its stripes in ascending order. It
-// returns how many requests it has covered, at least one.
-func (c *Ctx) prefetchLimitAll(commands []*Command, requests []store.Request) int {
-	first := &requests[0]
-	if uint(first.Cmd) >= uint(len(commands)) || commands[first.Cmd].check != check.CmdLimitAll {
-		return 1
-	}
-	var keys [engine.MaxAhead][]byte
-	scratch, n := c.scratch(), 0
-	c.Tx.End() // required before keyBuf is reused: see buildPrefetchKey
-	scratch.keyBuf, scratch.n = scratch.keyBuf[:0], 0
-	for ; n < min(len(requests), len(keys)); n++ {
-		r := &requests[n]
-		if r.Cmd != first.Cmd || r.DB != first.DB || !isValidPolicyKey(r.Args[1], r.Args[2]) {
-			break
-		}
-		keys[n] = scratch.addCounterKey(r.Args[1], r.Args[2])
-	}
-	if n < 2 {
-		return 1
-	}
-	c.Tx.Select(first.DB)
-	n = c.Tx.Ahead(keys[:n])
-	c.Tx.End()
-	return n
-}

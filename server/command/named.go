@@ -24,6 +24,8 @@ type policyScratch struct {
 
 	policyCopy engine.Policy // a policy with the FROM address set, or the inline limit of a command such as THROTTLE
 
+	group checkGroup
+
 	// State of the current LIMIT, LIMITALL or ENFORCE.
 	check    check.Check
 	rows     []check.Row
@@ -51,10 +53,16 @@ func (n *policyScratch) reset() {
 	clear(n.requests[:cap(n.requests)])
 	clear(n.rows[:cap(n.rows)])
 	n.check.Reset()
-	if cap(n.keyBuf) > 64<<10 {
+	if len(n.group.checks) > 0 {
+		n.group.reset()
+	}
+	if cap(n.keyBuf) > maxKeptKeyBytes {
 		n.keyBuf = nil
 	}
 }
+
+// maxKeptKeyBytes is the largest buffer of keys that the next batch reuses.
+const maxKeptKeyBytes = 64 << 10
 
 // resolvePolicy looks up a policy by name, or parses an inline policy. On failure it writes the error reply. The
 // last result is cached, because a pipeline usually repeats the same policy.

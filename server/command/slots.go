@@ -150,5 +150,5 @@ func appendLimitSlots(dst []uint16, cmd check.Command, args [][]byte) []uint16 {
 // state, or −1.
 func RejectedLimit(c *Command, args [][]byte, state *engine.Tx) int {
 	ctx := &Ctx{cmd: c, Args: args, decider: state}
-	return ctx.buildRequests(ctx.parseCheck(), new([MaxLimits]uint8))
+	return ctx.buildRequests(&groupedCheck{Check: ctx.parseCheck()}, new([MaxLimits]uint8))
 }

@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -91,6 +92,21 @@ func compareDirectCalls(t *testing.T, calls int) {
 		if got != want[i] {
 			t.Fatalf("call %d:\ndirect %s\ndialed %s", i, got, want[i])
 		}
+	}
+}
+
+// Parsing stops after 64 limits, so deciding such a check would leave the others out.
+func TestADirectCheckWithTooManyLimitsChargesNothing(t *testing.T) {
+	s := start(t, Config{})
+	server := s.Direct().(interface {
+		Exec(ctx context.Context, dst []byte, args ...[]byte) ([]byte, error)
+	})
+	reply, err := server.Exec(t.Context(), nil, bytes.Fields([]byte("CHECK"+strings.Repeat(" token-bucket:99:1/d k 1", 65)))...)
+	if err != nil || !bytes.HasPrefix(reply, []byte("-ERR too many limits")) {
+		t.Errorf("%.80q, %v", reply, err)
+	}
+	if n := redisOf(t, s).DBSize(t.Context()).Val(); n != 0 {
+		t.Errorf("%d keys were charged", n)
 	}
 }
 

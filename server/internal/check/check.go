@@ -3,6 +3,7 @@
 //
 //	parse.go, options.go    parsing a command's args into a Check
 //	encode.go               encoding a Check as a command's args
+//	call.go                 passing a Check and its rows within the process, without encoding them
 //	rows.go, reader.go      writing and reading replies, which have one Row per limit
 //	tiers.go                policy@tier arguments, and tracking of unknown tiers
 //	failure.go              the failure rule for limits that the store did not decide
@@ -102,7 +103,7 @@ type Limit struct {
 	Fail     policy.FailMode // replaces the policy's failure mode, unless set to FailDefault
 	Handling Handling
 
-	costArg []byte // the raw cost argument, if it is invalid or SplitCheck has left it unparsed
+	costArg []byte // the raw cost argument, if it is invalid
 }
 
 // Handling specifies how a limit is decided in relation to the other limits of the same check.

@@ -94,7 +94,7 @@ func (e *Encoder) addOption(name, value []byte) {
 }
 
 // encodeCost returns the cost argument for l. A valid cost becomes plain digits, because ENFORCE reads no other form.
-// An invalid or unparsed cost is passed on verbatim, so that the store rejects it at the usual point in its validation.
+// An invalid cost is passed on verbatim, so that the store rejects it at the usual point in its validation.
 func (e *Encoder) encodeCost(l *Limit) []byte {
 	if l.costArg != nil {
 		return l.costArg

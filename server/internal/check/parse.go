@@ -189,7 +189,7 @@ func (c *Check) parseCheck(args [][]byte) {
 	}
 	for ; len(limits) > 0 && len(c.Limits) < MaxLimits; limits = limits[3:] {
 		c.addLimitWithCost(limits)
-		if c.ID != nil {
+		if c.ID != nil && len(c.Limits) == 1 {
 			c.recordError(0, ValidateID(c.ID))
 		}
 	}
@@ -199,17 +199,6 @@ func (c *Check) parseCheck(args [][]byte) {
 	} else if len(limits) > 0 {
 		c.Err = nil
 		c.rejectTooManyLimits("CHECK")
-	}
-}
-
-// SplitCheck splits a CHECK into limits and options like Parse, but does not parse the values. args must satisfy
-// HasCheckForm. The result is enough to encode the equivalent LIMITALL for the store, and to describe the rows of
-// the reply.
-func (c *Check) SplitCheck(args [][]byte) {
-	c.Reset()
-	limits, _ := c.extractCheckOptions(args[1:])
-	for ; len(limits) > 0; limits = limits[3:] {
-		c.addLimit(limits[0], limits[1]).costArg = emptyIfNil(limits[2])
 	}
 }
 

@@ -71,6 +71,10 @@ type Row struct {
 	HasLease bool   // set for a concurrency policy, whose rows have a lease field
 	Lease    []byte // the lease ID; nil if no lease is held
 
+	// NextMs is the result of engine.Tx.NextUnitMs. No reply has it, so it is known only in the rows of a Call.
+	NextMs  int64
+	HasNext bool
+
 	Error string // only in ENFORCE: the error reply that says why the limit was not decided
 }
 

@@ -114,6 +114,10 @@ func (s *Caller) exec(ctx context.Context, dst []byte, args [][]byte) (reply []b
 	if cmd != nil {
 		rejection = s.checkSizeLimits(args)
 	}
+	isCheck := rejection == "" && cmd.Name == "check"
+	if isCheck {
+		rejection = command.MalformedCheckError(cmd, args)
+	}
 	if rejection != "" {
 		s.info.Refused(args, rejection)
 		s.info.Asker.Errors.Refused(s.info.Commands, args, rejection, hostConn.Addr)
@@ -123,7 +127,7 @@ func (s *Caller) exec(ctx context.Context, dst []byte, args [][]byte) (reply []b
 	c.request[0] = store.Request{Args: args, Cmd: cmd.Index(), Proto: resp.RESP2}
 	b.Requests, b.Out, b.Applied = c.request[:], dst, false
 	start := introspect.Ticks()
-	if cmd.Name == "check" { // package client built the CHECK, so it is well-formed
+	if isCheck {
 		s.info.Asker.AskChecks(b)
 	} else {
 		s.info.Asker.Ask(b)

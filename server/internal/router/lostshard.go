@@ -33,7 +33,7 @@ func (s *crossShardCheck) applyLostShardFailureModes() {
 		return
 	}
 	part := *s.request
-	part.Args = s.encodeLimits(lost)
+	part.Args, part.Parsed = s.encodeLimits(lost), nil
 	reply, failed := s.Asker.AnswerLostShard(&part, s.callerFailureModes(lost), worst.reason.String(), s.isDenied())
 	if failed && s.command == check.CmdLimitAll {
 		s.failure = worst

@@ -255,7 +255,7 @@ func (c *batchRunner) scatterGather(r *store.Request, slots []uint16, items []in
 		}
 		for _, p := range c.parts[:c.used] {
 			p.Requests = append(p.Requests, *r)
-			p.Requests[0].Args = buildArgs(p.items)
+			p.Requests[0].Args, p.Requests[0].Parsed = buildArgs(p.items), nil
 		}
 		items = nil
 		for _, p := range c.sendShardBatches(m, f) {
