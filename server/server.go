@@ -309,6 +309,10 @@ func New(cfg Config) (*Server, error) {
 		limits.MaxArgument = cfg.MaxArgument
 		limits.MaxCommand = max(limits.MaxCommand, 2*cfg.MaxArgument)
 	}
+	var afterSync func(done func())
+	if barrier := s.info.Barrier; barrier != nil {
+		afterSync = barrier.AfterBilled
+	}
 	s.transport = transport.New(transport.Options{
 		NewSession:  s.newSession,
 		Admit:       s.checkProtectedMode,
@@ -318,6 +322,7 @@ func New(cfg Config) (*Server, error) {
 		Turns:       max(runtime.GOMAXPROCS(0)-1, 1),
 		FlushWaits:  cfg.Cluster != nil || cfg.Upstream != nil,
 		StartCommit: startCommit,
+		AfterSync:   afterSync,
 		IdleTimeout: cfg.IdleTimeout,
 		Log:         cfg.Log,
 	})

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -222,6 +223,44 @@ func TestAHungSyncHoldsUpOnlyItsOwnConnection(t *testing.T) {
 		if got := strings.Join(c.readReplies(len(commands)), " "); got != test.want {
 			t.Errorf("%s replied %q, want %q", test.commands, got, test.want)
 		}
+	}
+}
+
+// An event loop waits for billed usage itself, and leaves audited changes to a goroutine.
+func TestAnEventLoopSendsNoReplyBeforeItsSync(t *testing.T) {
+	var hung atomic.Bool
+	waits, overdue := make(chan func(error), 1), errors.New("the sync is overdue")
+	s := start(t, func(c *Config) {
+		c.EventLoops = 1
+		c.Persist = fakeDisk(func(_ bool, done func(error)) {
+			if hung.Load() {
+				waits <- done
+				return
+			}
+			done(overdue)
+		})
+	})
+	dial(t, s.Addrs()[0]).pipeline(billingPolicies...)
+	hung.Store(true)
+	for _, step := range syncCases {
+		c, commands := dial(t, s.Addrs()[0]), strings.Split(step.commands, ";")
+		for range 8 { // a goroutine serves the first round trips
+			c.expect("PING", "+PONG")
+		}
+		c.do(0, strings.Join(commands, "\r\n"))
+		if step.waits {
+			done := <-waits
+			if c.hasInput() {
+				t.Errorf("%s has replied before its sync", step.commands)
+			}
+			hung.Store(false) // a command that leaves the loop begins a second wait
+			done(overdue)
+		}
+		if got, want := strings.Join(c.readReplies(len(commands)), " "), cmp.Or(step.unsaved, step.replies); got != want {
+			t.Errorf("%s replied %q, want %q", step.commands, got, want)
+		}
+		hung.Store(true)
+		c.expect("PING", "+PONG")
 	}
 }
 

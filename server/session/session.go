@@ -75,7 +75,7 @@ type Session struct {
 	pipe pipeline
 
 	unsynced   syncbarrier.Pending // what the replies of the current Flush wait for
-	held       *heldReplies        // nil unless Flush has returned a heldError
+	held       heldReplies         // empty unless Flush has returned a heldError
 	beforeWait func()
 
 	closeReason error // if set, why the connection closes after the pending replies; further commands are ignored
@@ -241,7 +241,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	cmd, line := s.finder.Find(args)
 	isCheck := cmd != nil && cmd.Name == "check"
 	if isCheck {
-		line = malformedCheckError(cmd, args)
+		line = command.MalformedCheckError(cmd, args)
 		if line != "" {
 			cmd = nil
 		}
@@ -302,7 +302,7 @@ func looksLikeHTTP(name []byte) bool {
 func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end error) {
 	w := s.work
 	if w == nil {
-		if s.held != nil {
+		if s.held.any {
 			out = s.releaseHeldReplies(out)
 		}
 		return out, false, s.closeReason

@@ -1,13 +1,14 @@
 package session
 
 import (
-	"bytes"
 	"context"
+
+	"github.com/stint-dev/stint/server/internal/syncbarrier"
 )
 
 // On a single node, some replies wait for the disk: see package syncbarrier. A session runs all the batches of one
-// Flush first, so that they share the wait. An event loop must not wait, so there the session keeps the replies, and
-// the loop hands the connection to a goroutine, whose Flush releases them.
+// Flush first, so that they share the wait. An event loop must not wait, so there the session keeps the replies. The
+// loop then asks for the sync and calls Release, or it hands the connection to a goroutine, whose Flush waits.
 
 // manyAuditLines is the number of audit lines that take about a millisecond to write. The sync of a batch with that
 // many runs meanwhile.
@@ -15,8 +16,19 @@ const manyAuditLines = 100
 
 // heldReplies are the replies that an event loop's Flush has kept.
 type heldReplies struct {
+	any     bool
 	replies []byte
 	offset  int // the position that replies had in the loop's buffer
+}
+
+// maxKeptHeldBytes is the largest buffer of held replies that a connection keeps for reuse.
+const maxKeptHeldBytes = 1 << 10
+
+func (h *heldReplies) reset() {
+	*h = heldReplies{replies: h.replies[:0]}
+	if cap(h.replies) > maxKeptHeldBytes {
+		h.replies = nil
+	}
 }
 
 // heldError means that Flush has kept its replies for the next Flush, which will block. Its value is the number of
@@ -33,7 +45,7 @@ func (heldError) Held() {}
 
 // holdReplies ends a non-blocking Flush, whose replies begin at out[from]. end is the result of run.
 func (s *Session) holdReplies(w *pipelineWork, out []byte, from int, end error) ([]byte, error) {
-	s.held = &heldReplies{replies: bytes.Clone(out[from:]), offset: from}
+	s.held = heldReplies{any: true, replies: append(s.held.replies, out[from:]...), offset: from}
 	if w.receiptExpired {
 		end = errReceiptExpired
 	}
@@ -47,9 +59,20 @@ func (s *Session) holdReplies(w *pipelineWork, out []byte, from int, end error) 
 
 // releaseHeldReplies waits for the disk, and appends the held replies to out.
 func (s *Session) releaseHeldReplies(out []byte) []byte {
-	held := s.held
-	s.held = nil
-	return append(out, s.awaitSync(held.replies, held.offset)...)
+	out = append(out, s.awaitSync(s.held.replies, s.held.offset)...)
+	s.held.reset()
+	return out
+}
+
+// CanRelease reports whether the held replies wait only for billed usage, and the connection stays open.
+func (s *Session) CanRelease() bool { return s.unsynced.OnlyBilled() && s.closeReason == nil }
+
+// Release appends the held replies to out. CanRelease must be true, and the caller must have waited for the disk.
+func (s *Session) Release(out []byte) []byte {
+	out = append(out, s.held.replies...)
+	s.unsynced = syncbarrier.Pending{}
+	s.held.reset()
+	return out
 }
 
 // awaitSync waits for the disk, and returns the replies to send. offset is as in syncbarrier.Barrier.Release.

@@ -9,6 +9,8 @@ type eventLoops struct{ s *Server }
 
 type pendingBatch struct{}
 
+type syncWait struct{}
+
 type loopTLS struct{}
 
 func (*eventLoops) stop()                {}

@@ -9,8 +9,9 @@
 //
 // server.go accepts connections. conn.go serves each on a goroutine, on every system and for every net.Listener. On
 // Linux, loop_linux.go serves connections on a few event loops, as long as their commands do not block;
-// submit_linux.go extends the loops to commands that wait for a commit, and tls_loop_linux.go to TLS. fairness.go
-// uses fair queueing and backpressure to keep a flood from delaying other clients.
+// submit_linux.go extends the loops to commands that wait for a commit, sync_linux.go to replies that wait for the
+// disk, and tls_loop_linux.go to TLS. fairness.go uses fair queueing and backpressure to keep a flood from delaying
+// other clients.
 //
 // The package holds no lock while it calls a Session or blocks.
 package transport
@@ -79,6 +80,16 @@ type Submitter interface {
 	Concluded() bool
 }
 
+// Holder is implemented by a Session whose held replies (see Flush) can wait for the disk without blocking.
+type Holder interface {
+	// CanRelease reports whether the held replies need only Options.AfterSync, and the connection stays open.
+	CanRelease() bool
+
+	// Release replaces the next Flush, after a call of Options.AfterSync that began later than CanRelease has
+	// completed. It appends the held replies to out.
+	Release(out []byte) []byte
+}
+
 // ConnInfo describes a connection to its Session.
 type ConnInfo struct {
 	ID     uint64 // 1 for the first connection, never reused
@@ -118,6 +129,10 @@ type Options struct {
 	// StartCommit is called by an event loop after it has submitted the batches of all ready connections. It returns true
 	// if no later batch could be decided before these. It is required if sessions can submit.
 	StartCommit func() (exclusive bool)
+
+	// AfterSync, if not nil, calls done once all earlier changes are on disk, or the disk has failed. It must not
+	// block. done may run on any goroutine. See Holder.
+	AfterSync func(done func())
 
 	MaxClients  int           // maximum number of open connections; 0 means 10,000, and a negative value means no limit
 	IdleTimeout time.Duration // connections that are idle for longer are closed; 0 disables the timeout

@@ -26,7 +26,8 @@ type Disk interface {
 
 // Barrier waits for a Disk. It is safe for concurrent use.
 type Barrier struct {
-	// Prepare, if not nil, runs before each wait. It stores changes that are still only in memory.
+	// Prepare, if not nil, runs before each wait. It stores changes that are still only in memory, and must not
+	// wait for the disk.
 	Prepare func()
 
 	disk    Disk
@@ -75,6 +76,9 @@ type auditedReply struct {
 
 // Any reports whether there is something to wait for.
 func (p *Pending) Any() bool { return p.any }
+
+// OnlyBilled reports whether the replies stay as they are, whatever the result of the wait.
+func (p *Pending) OnlyBilled() bool { return len(p.changes) == 0 }
 
 // Add takes over the wait of a batch that is Unsynced. Its replies begin at b.Out[from].
 func (p *Pending) Add(b *store.Batch, from int) {
@@ -134,6 +138,9 @@ func (g *Barrier) Complete(b *store.Batch, from int) {
 // WaitBilled blocks until all earlier changes are on disk, or the Disk gives up. The caller replies in either case.
 func (g *Barrier) WaitBilled() { _ = g.wait(context.Background(), false) }
 
+// AfterBilled is like WaitBilled, but does not block, and calls done instead. done must not block either.
+func (g *Barrier) AfterBilled(done func()) { g.afterSync(false, func(error) { done() }) }
+
 // WaitAudited blocks until all earlier changes are on disk, the Disk gives up, or ctx ends. Its error is the end of
 // a sentence about the caller's change.
 func (g *Barrier) WaitAudited(ctx context.Context) error {
@@ -144,11 +151,8 @@ func (g *Barrier) WaitAudited(ctx context.Context) error {
 }
 
 func (g *Barrier) wait(ctx context.Context, audited bool) error {
-	if g.Prepare != nil {
-		g.Prepare()
-	}
 	w := g.waiters.Get().(*waiter)
-	g.disk.AfterSync(audited, w.done)
+	g.afterSync(audited, w.done)
 	select {
 	case err := <-w.result:
 		g.waiters.Put(w)
@@ -156,6 +160,13 @@ func (g *Barrier) wait(ctx context.Context, audited bool) error {
 	case <-ctx.Done():
 		return ctx.Err() // w is not reused, because the Disk will still call it
 	}
+}
+
+func (g *Barrier) afterSync(audited bool, done func(error)) {
+	if g.Prepare != nil {
+		g.Prepare()
+	}
+	g.disk.AfterSync(audited, done)
 }
 
 // waiter receives the result of one call of AfterSync. Waiters are pooled, so that a wait does not allocate.
