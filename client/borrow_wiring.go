@@ -19,7 +19,9 @@ func (c *Client) tryLimitFromLoan(ctx context.Context, r *Result, policy, key st
 	var q borrow.Request
 	q.Policy, q.Key.Key, q.Cost, ok = policy, key, 1, true
 	if len(options) > 0 {
-		q.Cost, ok = costIfOnlyOption(options)
+		var m limit.Mode
+		q.Cost, m, ok = termsIfPlain(options)
+		ok = ok && m == limit.Consume
 	}
 	if !ok || ctx.Err() != nil || !c.loans.Take(&q) {
 		return false

@@ -4,19 +4,17 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/stint-dev/stint/engine/limit"
 )
 
 // Throttle charges a request to a token bucket with the given capacity and refill rate. The rate is a number of
 // units per second, such as 10, or per period, such as 100/m or 7/250ms. Options: Cost, ID, TTL, and one of Peek,
 // Force and AtMost.
 func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate string, options ...Option) (r Result, err error) {
-	if cost, ok := c.costIfFastPath(ctx, options); ok {
+	if cost, m, ok := c.termsIfFastPath(ctx, options); ok {
 		now := c.direct.now()
-		if d, ok := c.direct.server.Throttle(now, key, capacity, rate, cost); ok {
-			r.fillFromDecision(&d, cost, limit.Consume)
-			r.fillServerFields(now, limit.Consume, "", "")
+		if d, ok := c.direct.server.Throttle(now, key, capacity, rate, cost, m); ok {
+			r.fillFromDecision(&d, cost, m)
+			r.fillServerFields(now, m, "", "")
 			c.counts.countDecision(r.Allowed)
 			return r, nil
 		}
@@ -94,14 +92,14 @@ func (c *Client) limit(ctx context.Context, policy, key string, failMode Mode, o
 	if c.loans != nil && c.tryLimitFromLoan(ctx, &r, policy, key, options) {
 		return r, nil
 	}
-	if cost, ok := c.costIfFastPath(ctx, options); ok {
+	if cost, m, ok := c.termsIfFastPath(ctx, options); ok {
 		now := c.direct.now()
-		if d, ok := c.direct.server.Limit(now, policy, key, cost); ok {
-			r.fillFromDecision(&d.Result, cost, limit.Consume)
-			r.fillServerFields(now, limit.Consume, d.Reason.String(), "")
+		if d, ok := c.direct.server.Limit(now, policy, key, cost, m); ok {
+			r.fillFromDecision(&d.Result, cost, m)
+			r.fillServerFields(now, m, d.Reason.String(), "")
 			c.counts.countDecision(r.Allowed)
 			c.recordPolicyUse(policy)
-			c.cacheBlockState(policy, key, limit.Consume, &r)
+			c.cacheBlockState(policy, key, m, &r)
 			return r, nil
 		}
 	}

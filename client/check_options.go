@@ -95,14 +95,19 @@ func Of(r Result) Option {
 	}
 }
 
-// costIfOnlyOption returns the cost that the options set. ok is false if an option other than Cost has an effect.
-func costIfOnlyOption(options []Option) (cost int64, ok bool) {
+// termsIfPlain returns the cost and the mode that the options set. ok is false if an option other than Cost and Peek
+// has an effect.
+func termsIfPlain(options []Option) (cost int64, m limit.Mode, ok bool) {
 	if len(options) == 0 {
-		return 1, true
+		return 1, limit.Consume, true
 	}
 	x := directCallPool.Get().(*directCall)
 	defer x.returnToPool()
-	x.q.options, x.q.sharedOptions = x.q.options[:0], sharedOptions{}
-	x.q.applyOptions(options)
-	return x.q.cost, x.q.hasOnlyCost()
+	q := &x.q
+	q.options, q.sharedOptions, q.mode = q.options[:0], sharedOptions{}, limit.Consume
+	q.applyOptions(options)
+	if q.mode == limit.Peek {
+		q.options = q.options[:len(q.options)-1] // any other option leaves an element behind
+	}
+	return q.cost, q.mode, q.hasOnlyCost()
 }

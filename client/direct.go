@@ -25,8 +25,8 @@ type directServer interface {
 	Exec(ctx context.Context, dst []byte, args ...[]byte) ([]byte, error)
 
 	// Throttle and Limit are the fast path. If they return false, they had no effect, and the caller must use Exec.
-	Throttle(now time.Time, key string, capacity int64, rate string, cost int64) (limit.Result, bool)
-	Limit(now time.Time, name, key string, cost int64) (policy.Decision, bool)
+	Throttle(now time.Time, key string, capacity int64, rate string, cost int64, m limit.Mode) (limit.Result, bool)
+	Limit(now time.Time, name, key string, cost int64, m limit.Mode) (policy.Decision, bool)
 }
 
 // directTransport calls an embedded server in this process, without a connection.
@@ -54,7 +54,7 @@ func (d *directTransport) decidesInMemory() bool {
 	if d == nil {
 		return false
 	}
-	_, ok := d.server.Throttle(d.now(), probeKey, 1, "1", 0)
+	_, ok := d.server.Throttle(d.now(), probeKey, 1, "1", 0, limit.Consume)
 	return ok
 }
 
@@ -89,16 +89,16 @@ func (x *directCall) finishArg(text []byte) {
 func (x *directCall) addStringArg(w string) { x.finishArg(append(x.text, w...)) }
 func (x *directCall) addIntArg(n int64)     { x.finishArg(strconv.AppendInt(x.text, n, 10)) }
 
-// costIfFastPath returns a call's cost, and whether the call can take the embedded server's fast path. That
-// requires an open client without recent failures, a live ctx, and no option other than Cost.
-func (c *Client) costIfFastPath(ctx context.Context, options []Option) (cost int64, ok bool) {
+// termsIfFastPath returns a call's cost and mode, and whether the call can take the embedded server's fast path. That
+// requires an open client without recent failures, a live ctx, and no option other than Cost and Peek.
+func (c *Client) termsIfFastPath(ctx context.Context, options []Option) (cost int64, m limit.Mode, ok bool) {
 	if c.direct == nil || c.direct.closed.Load() || c.breaker.failing.Load() || ctx.Err() != nil {
-		return 0, false
+		return 0, m, false
 	}
 	if findWaiter(ctx) != nil { // a waiter's check needs MaxWait
-		return 0, false
+		return 0, m, false
 	}
-	return costIfOnlyOption(options)
+	return termsIfPlain(options)
 }
 
 // runCheckDirect implements runCheck for an embedded server. It uses pooled buffers to avoid allocations.

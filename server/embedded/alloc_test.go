@@ -18,8 +18,9 @@ func TestDirectDecisionsDoNotAllocate(t *testing.T) {
 		c.Window(ctx, "w", 500, 24*time.Hour, client.Peek())
 		c.Limit(ctx, "api", "a key that is longer than any buffer on the stack", client.Cost(1))
 		c.Limit(ctx, "token-bucket:500:1/d", "k")
+		c.Limit(ctx, "api", "peeked", client.Peek())
 	})
-	if n := c.Stats(); allocs != 0 || n.Allowed != 2500 || n.Refused != 1500 {
+	if n := c.Stats(); allocs != 0 || n.Allowed != 3500 || n.Refused != 1500 {
 		t.Errorf("%v allocations, %+v", allocs, n)
 	}
 }

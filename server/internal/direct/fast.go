@@ -14,8 +14,9 @@ import (
 // would take twice as long as the decision itself. In any unusual case, including errors, the fast path changes
 // nothing and returns false, and the client falls back to sending the command.
 
-// Throttle is the fast path for "THROTTLE key capacity rate cost". now must have a monotonic clock reading.
-func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string, cost int64) (r limit.Result, ok bool) {
+// Throttle is the fast path for "THROTTLE key capacity rate cost [PEEK]". The mode m is Consume or Peek.
+// now must have a monotonic clock reading.
+func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string, cost int64, m limit.Mode) (r limit.Result, ok bool) {
 	c := s.beginFastPath(now, key, cost)
 	if c == nil {
 		return r, false
@@ -33,12 +34,12 @@ func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string
 		return r, false
 	}
 	c.key = append(c.key[:0], key...)
-	r, err := c.tx.Throttle(c.key, c.bucket, cost, limit.Consume)
+	r, err := c.tx.Throttle(c.key, c.bucket, cost, m)
 	return r, err == nil && s.recordDecision(c, &c.throttles, now)
 }
 
-// Limit is the fast path for "LIMIT name key cost".
-func (s *Caller) Limit(now time.Time, name, key string, cost int64) (d policy.Decision, ok bool) {
+// Limit is the fast path for "LIMIT name key cost [PEEK]".
+func (s *Caller) Limit(now time.Time, name, key string, cost int64, m limit.Mode) (d policy.Decision, ok bool) {
 	c := s.beginFastPath(now, key, cost)
 	if c == nil {
 		return d, false
@@ -53,7 +54,7 @@ func (s *Caller) Limit(now time.Time, name, key string, cost int64) (d policy.De
 		return d, false
 	}
 	c.key = engine.NamedKey(c.key[:0], c.key, []byte(key))
-	d, err := c.tx.Limit(p, c.key, cost, limit.Consume, nil)
+	d, err := c.tx.Limit(p, c.key, cost, m, nil)
 	return d, err == nil && s.recordDecision(c, &c.limits, now)
 }
 
