@@ -120,7 +120,7 @@ func (g *Group) runForwarded(payload []byte, reply func([]byte)) {
 		reply(append([]byte{byte(store.NotApplied)}, err.Error()...))
 		return
 	}
-	b.Out = make([]byte, replyHeaderSize)
+	b.Out = make([]byte, replyHeaderSize, replyHeaderSize+min(len(payload), store.ReplyBytes)) // a check's reply is about as long as the check
 	b.Done = func(b *store.Batch) {
 		if b.Outcome == store.Decided {
 			b.Out[0] = byte(store.Decided)

@@ -14,6 +14,7 @@ import (
 // version, the argument count and the length-prefixed arguments. An optional trailing byte marks the batch as
 // Atomic or Prepare, or introduces one Request.Atomic byte per request.
 func appendBatch(dst []byte, b *store.Batch) []byte {
+	dst = slices.Grow(dst, estimateEncodedSize(b.Requests))
 	dst = binary.AppendUvarint(dst, uint64(len(b.Requests)))
 	for i := range b.Requests {
 		r := &b.Requests[i]
@@ -38,6 +39,18 @@ func appendBatch(dst []byte, b *store.Batch) []byte {
 		}
 	}
 	return dst
+}
+
+// estimateEncodedSize returns a size that is enough for appendBatch, unless a request has a caller or long arguments.
+func estimateEncodedSize(requests []store.Request) int {
+	const batchBytes, requestBytes = 4, 4
+	size := batchBytes + len(requests)*requestBytes
+	for i := range requests {
+		for _, arg := range requests[i].Args {
+			size += 1 + len(arg)
+		}
+	}
+	return size
 }
 
 // appendRevision appends the sender's configuration revision, as the prefix of a batch for another shard. It
