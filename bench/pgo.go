@@ -40,6 +40,8 @@ var typicalMix = []mixEntry{
 	{4, 64, 100_000, "THROTTLE b:# 10 20 1"},
 	{4, 16, 100_000, "THROTTLE r:# 1000 1000/m 1 ID req-% TTL 1s"},
 	{10, 16, 100_000, "CHECK p1 u:# 1" + requestID},
+	{10, 16, manyKeys, twoLimitsCheck.command},
+	{10, 1, manyKeys, twoLimitsCheck.command},
 	{5, 16, 1_000, "CHECK single u:# 1" + requestID},
 	{5, 16, 100_000, "CHECK p1 u:# 1 monthly u:# 1" + requestID},
 	{4, 16, 100_000, "LIMIT p1 u:#"},
@@ -66,12 +68,14 @@ var (
 		{25, 16, manyKeys, throttle.command},
 		{10, 16, 100_000, "LIMIT p1 u:#"},
 		{10, 16, 100_000, "CHECK p1 u:# 1" + requestID},
+		{10, 16, manyKeys, twoLimitsCheck.command},
 		{5, 16, 1_000, "CHECK single u:# 1" + requestID},
 	}
 	followerMix = []mixEntry{
 		{25, 1, manyKeys, throttle.command},
 		{5, 16, manyKeys, throttle.command},
 		{5, 16, 100_000, "CHECK p1 u:# 1" + requestID},
+		{5, 16, manyKeys, twoLimitsCheck.command},
 	}
 )
 
