@@ -148,7 +148,9 @@ func appendLimitSlots(dst []uint16, cmd check.Command, args [][]byte) []uint16 {
 
 // RejectedLimit returns the index of the first limit that LIMITALL would reject as invalid, given the policies in
 // state, or −1.
-func RejectedLimit(c *Command, args [][]byte, state *engine.Tx) int {
-	ctx := &Ctx{cmd: c, Args: args, decider: state}
+func RejectedLimit(c *Command, args [][]byte, state *engine.Keyspace) int {
+	tx := state.Begin(0)
+	defer tx.End() // see blockedAddressKey
+	ctx := &Ctx{cmd: c, Args: args, decider: tx}
 	return ctx.buildRequests(&groupedCheck{Check: ctx.parseCheck()}, new([MaxLimits]uint8))
 }

@@ -210,7 +210,7 @@ func (s *crossShardCheck) prepareAndCharge(together []int) {
 // because its copy of the policies may be stale.
 func (s *crossShardCheck) prepareLimits(limits []int) {
 	if s.command == check.CmdLimitAll {
-		if at := command.RejectedLimit(s.Table.All[s.request.Cmd], s.request.Args, s.Asker.State.Begin(0)); at >= 0 {
+		if at := command.RejectedLimit(s.Table.All[s.request.Cmd], s.request.Args, s.Asker.State); at >= 0 {
 			var first []int
 			first, limits = s.partitionByFirstLimitShard(slices.Concat(limits[at:at+1], limits[:at], limits[at+1:]))
 			slices.Sort(first)

@@ -87,3 +87,23 @@ func TestASidecarRemembersWhetherTheKeyOrTheAddressIsBlocked(t *testing.T) {
 		}
 	})
 }
+
+// The node that splits a check looks up the address of an invalid key in its own state.
+func TestAnInvalidKeyWithAnAddressDoesNotStallAShard(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.startShards([]int{1, 1}, nil)
+		via := s.nodes[0]
+		s.finish(via, rebalance)
+		via.Must("POLICY", "SET", "p", "5", "1/h")
+		via.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "BLOCK")
+		for shard := 1; shard <= 2; shard++ {
+			key := s.tagOn(via, shard)
+			line := "CHECK p " + strings.Repeat("k", 5000) + " 1 p " + key + " 1" + fromElsewhere
+			if got := verdictOf(via, line); !strings.HasPrefix(got, "ERR") {
+				t.Errorf("an invalid key gets %s", got)
+			}
+			via.Must("DBSIZE") // locks every stripe
+			wantVerdict(t, via, "CHECK p "+key+" 1", "allowed ok")
+		}
+	})
+}
