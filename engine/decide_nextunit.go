@@ -10,11 +10,18 @@ func HasNextUnit(k limit.Kind) bool { return k == limit.KindSliding || k == limi
 // overrides and bans, and changes nothing.
 func (tx *Tx) NextUnitMs(p *Policy, key []byte, remaining int64) int64 {
 	tx.b.find(tx, key, false)
-	if tx.v.Kind != p.Kind {
+	q := request{replace: true}
+	q.Kind, q.Limit, q.Admit, q.Cost, q.Mode = p.Kind, p.Limit, p.Admits(), max(0, remaining)+1, limit.Peek
+	var r limit.Result
+	var err error
+	switch tx.v.Kind {
+	case limit.None:
 		return 0
+	case p.Kind:
+		r, _, err = q.Decide(&tx.v, &tx.change, tx.now)
+	default: // the policy had another algorithm when the key was last charged
+		r, err = tx.convertAndDecide(key, &q)
 	}
-	q := limit.Request{Kind: p.Kind, Limit: p.Limit, Admit: p.Admits(), Cost: max(0, remaining) + 1, Mode: limit.Peek}
-	r, _, err := q.Decide(&tx.v, &tx.change, tx.now)
 	if err != nil || r.Remaining != remaining {
 		return 0
 	}

@@ -111,3 +111,19 @@ func TestACheckGetsTheSameReplyOnEveryPath(t *testing.T) {
 		}
 	}
 }
+
+// Until a charge converts the counter of an edited policy, t is the time that the converted counter would give.
+func TestTheNextUnitOfACounterThatAwaitsConversion(t *testing.T) {
+	for _, from := range []string{"sliding-log", "fixed-window"} {
+		s, _, server := fated(t, policy.FailError)
+		a, clock := &server.Asker, local.NewClockFrom(nil, 0)
+		clock.Freeze(1e18)
+		a.Store, a.Fields = local.New(a.State, clock, &command.Executor{Table: server.Commands}), answer.RateLimit
+		send(s, "POLICY SET p "+from+" 6 10s", "CHECK p k 1")
+		clock.Freeze(1e18 + 4e9)
+		send(s, "CHECK p k 2", "POLICY SET p sliding-window 6 10s")
+		if got, _ := send(s, "CHECK p k 0"); !strings.Contains(got, `"p";r=3;t=10`) {
+			t.Errorf("from %s: %q", from, got)
+		}
+	}
+}
