@@ -69,8 +69,8 @@ var enforceCommands = []Command{{
 	Run: runEnforce,
 }}
 
-// MalformedCheckError returns the error for a CHECK that is too malformed to convert to LIMITALL, or "". LIMITALL does
-// the remaining validation.
+// MalformedCheckError returns the error for a CHECK that is too malformed to convert to LIMITALL, or "". The rest is
+// validated when the limits are decided: see parseCheck.
 func MalformedCheckError(cmd *Command, args [][]byte) string {
 	if check.HasCheckForm(args) {
 		return ""

@@ -159,4 +159,3 @@ func errDifferentIDs(l *check.Limit, p *engine.Policy) string {
 	}
 	return "ERR policy " + policy.Quote(l.Policy) + " and key " + policy.Quote(l.Key) + " are given twice with different " + what + " ids: use one id for both"
 }
-

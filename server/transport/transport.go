@@ -49,7 +49,8 @@ type Session interface {
 	// If end has a Late method, the connection stays open: a command queued without wait would block. Late returns
 	// the number of commands in the batch that ran before that command. The remaining commands must be queued
 	// again, with wait set. If end also has a Held method, the session has kept replies that wait for the disk. It
-	// returns them from the next Flush, which blocks, and must precede any further command.
+	// returns them from the next Flush, which blocks, or from Holder.Release. One of these must precede any further
+	// command.
 	Flush(out []byte, cut bool) (reply []byte, more bool, end error)
 
 	// Messages appends pending pub/sub messages to out, and reports whether more may come. The connection's
@@ -131,7 +132,7 @@ type Options struct {
 	StartCommit func() (exclusive bool)
 
 	// AfterSync, if not nil, calls done once all earlier changes are on disk, or the disk has failed. It must not
-	// block. done may run on any goroutine. See Holder.
+	// wait for the disk. done may run on any goroutine. See Holder.
 	AfterSync func(done func())
 
 	MaxClients  int           // maximum number of open connections; 0 means 10,000, and a negative value means no limit
