@@ -2,9 +2,10 @@ package caller
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/hex"
 	"unsafe"
+
+	"github.com/stint-dev/stint/engine/internal/digest"
 )
 
 // credentialWords mark the name of a credential. Which keys are hashed depends on them, so a new word would need a
@@ -33,6 +34,6 @@ const HashMarker = "(sha256)"
 
 // AppendHash appends "(sha256)=" and the hash of value in hexadecimal.
 func AppendHash(key []byte, value string) []byte {
-	sum := sha256.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // unsafe avoids the copy that []byte(value) would make
+	sum := digest.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // unsafe avoids the copy that []byte(value) would make
 	return hex.AppendEncode(append(key, HashMarker+"="...), sum[:])
 }

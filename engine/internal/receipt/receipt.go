@@ -6,11 +6,9 @@
 package receipt
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
-	"hash"
-	"sync"
 
+	"github.com/stint-dev/stint/engine/internal/digest"
 	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/slot"
@@ -26,26 +24,13 @@ const KeyBytes = 16
 
 // NameOf returns the name of the receipt for request ID id on key.
 func NameOf(key, id []byte) (n Name) {
-	h := hashers.Get().(*hasher)
-	h.text = binary.BigEndian.AppendUint16(h.text[:0], uint16(len(key)))
-	h.text = append(append(h.text, key...), id...)
-	h.digest.Reset()
-	h.digest.Write(h.text)
-	h.text = h.digest.Sum(h.text[:0])
+	var keyLength [2]byte
+	binary.BigEndian.PutUint16(keyLength[:], uint16(len(key)))
+	sum := digest.Sum256(keyLength[:], key, id)
 	binary.BigEndian.PutUint16(n[:], slot.Of(key))
-	copy(n[2:KeyBytes], h.text)
-	hashers.Put(h)
+	copy(n[2:KeyBytes], sum[:])
 	return n
 }
-
-// hasher is the reusable memory of NameOf. sha256.Sum256 needs none, but allocates its state in some builds with
-// profile-guided optimization, depending on what is inlined into it.
-type hasher struct {
-	digest hash.Hash
-	text   []byte
-}
-
-var hashers = sync.Pool{New: func() any { return &hasher{digest: sha256.New()} }}
 
 // MemoOf is like NameOf, but for the engine's own deduplication records. The name is in key's hash slot, and
 // differs from the names of requests' receipts.
