@@ -30,8 +30,9 @@ var pgoPaths = slices.Concat(serialStages, []string{
 	module + "cluster.(*Group).forwardToLeader",
 })
 
-// typicalMix models a typical workload: single commands, pipelines, the client packages' checks, and a few requests
-// for other kinds of limiter. The first two entries match the redis-benchmark load of the published results.
+// typicalMix models a typical workload: single commands, pipelines, the client packages' checks, libraries' scripts,
+// and a few requests for other kinds of limiter. The first two entries match the redis-benchmark load of the
+// published results.
 var typicalMix = []mixEntry{
 	{conns, 1, manyKeys, throttle.command},
 	{conns, 16, manyKeys, throttle.command},
@@ -45,6 +46,9 @@ var typicalMix = []mixEntry{
 	{5, 16, 1_000, "CHECK single u:# 1" + requestID},
 	{5, 16, 100_000, "CHECK p1 u:# 1 monthly u:# 1" + requestID},
 	{4, 16, 100_000, "LIMIT p1 u:#"},
+	{4, 16, 100_000, evalSHAPrefix("express") + "60000"},
+	{4, 16, 100_000, evalSHAPrefix("flexible") + "1 60"},
+	{4, 16, 100_000, evalSHAPrefix("gcra") + "1000000 1000000 60 1"},
 	{2, 4, 100_000, "CL.THROTTLE c:# 14 30 60"},
 	{2, 4, 100_000, "WINDOW s:# 100 10s 1 SLIDING"},
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
