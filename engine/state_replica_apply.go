@@ -30,7 +30,7 @@ func (ks *Keyspace) applyWriteSet(now int64, writeSet []byte) error {
 	defer r.free()
 	r.EffectReader = codec.EffectReader{B: writeSet, Now: now}
 	var changed *policy.Set // nil if the policies are unchanged
-	for len(r.B) > 0 {
+	for r.More() {
 		effects, decodeErr := r.readGroup(ks)
 		for i := range effects {
 			e := &effects[i]
@@ -93,7 +93,7 @@ var writeSetReaders = sync.Pool{New: func() any { return new(writeSetReader) }}
 // readGroup returns the next effects. They are valid even with an error, which belongs to the effect after them.
 func (r *writeSetReader) readGroup(ks *Keyspace) (effects []codec.RawEffect, err error) {
 	n := 0
-	for ; n < len(r.effects) && len(r.B) > 0; n++ {
+	for ; n < len(r.effects) && r.More(); n++ {
 		r.used = max(r.used, n+1)
 		if _, err = r.Next(&r.effects[n]); err != nil {
 			break

@@ -201,6 +201,9 @@ type EffectReader struct {
 	bad    bool
 }
 
+// More reports whether any input is left.
+func (r *EffectReader) More() bool { return len(r.B) > 0 }
+
 func (r *EffectReader) readByte() uint8 {
 	if len(r.B) == 0 {
 		r.bad = true

@@ -1,3 +1,5 @@
+//go:build !race
+
 // Package digest computes SHA-256 on hot paths. sha256.Sum256 allocates its state in some builds with profile-guided
 // optimization, depending on what is inlined into it.
 package digest
