@@ -53,7 +53,8 @@ def test_an_orderly_exit_flushes(program: str, server: Server, proxy: Proxy) -> 
 def test_an_exit_is_bounded_and_only_the_parent_reports(server: Server, proxy: Proxy) -> None:
     proxy.word, proxy.faults = b"SETTLE", ["oom"] * 1000
     done = run(FORK, proxy.url, 0.7)
-    report = r"stint: not settled \(closed\): key 'api:a', ID \S+, cost 3, charged 10, reserved at \S+: 'OOM full'\n"
+    verdict = r"stint: (perhaps )?not settled \(closed\): "  # perhaps, if the flush ends while a retry is in flight
+    report = verdict + r"key 'api:a', ID \S+, cost 3, charged 10, reserved at \S+: 'OOM full'\n"
     assert re.fullmatch(WARNING + report, done.stderr)
     assert (done.stdout, server.used("api:a")) == ("closed 3\n", 10)
 
