@@ -6,7 +6,7 @@ import "github.com/stint-dev/stint/server/resp"
 // If the request is decided in this process, neither its args nor its rows are parsed or encoded on the way.
 type Call struct {
 	Check
-	Rows []Row // valid only if the reply is that of WriteRowsInCall
+	Rows []Row // valid only if WriteRowsInCall wrote the reply
 }
 
 // rowsInCall is a null, which is never the reply to a LIMITALL.
@@ -16,7 +16,7 @@ const rowsInCall = "_\r\n"
 // can discard, retry and reorder it like any other.
 func WriteRowsInCall(w *resp.Writer) { w.B = append(w.B, rowsInCall...) }
 
-// CutRowsInCall reports whether the first reply is that of WriteRowsInCall, and if so returns the other replies.
+// CutRowsInCall reports whether WriteRowsInCall wrote the first reply, and if so returns the other replies.
 func CutRowsInCall(replies []byte) (rest []byte, found bool) {
 	if len(replies) < len(rowsInCall) || replies[0] != rowsInCall[0] {
 		return replies, false
