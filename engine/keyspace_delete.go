@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"errors"
+
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -25,6 +27,21 @@ func (tx *Tx) Delete(key []byte) bool {
 	tx.markReset(key)
 	tx.b.remove(tx, key)
 	return true
+}
+
+// ErrResetBilled is the error of ResetLimit for a quota whose usage is billed.
+var ErrResetBilled = errors.New("the policy is a billed quota, and a reset would give its allowance away again: add units with GRANT")
+
+// ResetLimit forgets the usage and the ban of a key under p, and reports whether it had either. Leases stay, because
+// their work still runs. Errors: ErrResetBilled, and those of Unban.
+func (tx *Tx) ResetLimit(p *Policy, key []byte) (bool, error) {
+	switch {
+	case tx.isBilled(p):
+		return false, ErrResetBilled
+	case p.Kind == limit.KindLeases:
+		return tx.Unban(key)
+	}
+	return tx.Delete(key), nil
 }
 
 // DeleteAll removes keys atomically, so that no checkpoint or journal has only some of the deletions. It returns

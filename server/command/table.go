@@ -22,7 +22,7 @@ const maxName = 32
 
 // StoreCommands returns the commands defined in this package, in groups for NewTable.
 func StoreCommands() [][]Command {
-	return [][]Command{namedCommands, checkCommands, limiterCommands, receiptCommands, usageCommands, gapCommands, unrecordedCommands, leaseCommands, borrowCommands, enforceCommands, policyCommands, overrideCommands, grantCommands, rulesCommands, keyCommands, scanCommands, transactionCommands}
+	return [][]Command{namedCommands, checkCommands, limiterCommands, receiptCommands, usageCommands, gapCommands, unrecordedCommands, leaseCommands, borrowCommands, enforceCommands, policyCommands, overrideCommands, grantCommands, resetLimitCommands, rulesCommands, keyCommands, scanCommands, transactionCommands}
 }
 
 // NewTable builds a table from groups of commands, and adds HELP to each command that has subcommands. It panics if

@@ -25,7 +25,7 @@ var largest = map[string]string{
 	"limit":  "LIMIT p0 k", "limitall": "LIMITALL" + strings.Repeat(" p0 k 1", command.MaxLimits), "inspect": "INSPECT leases",
 	"policy|set": "POLICY SET p0 token-bucket 9 1", "policy|get": "POLICY GET p0", "policy|del": "POLICY DEL p1",
 	"override|set": "OVERRIDE SET p0 k BLOCK NOTE " + strings.Repeat("x", policy.MaxNote), "override|get": "OVERRIDE GET p0 k", "override|del": "OVERRIDE DEL p0 k",
-	"grant": "GRANT p0 k 1 ID x", "gap|accept": "GAP ACCEPT x",
+	"grant": "GRANT p0 k 1 ID x", "resetlimit": "RESETLIMIT p0 k", "gap|accept": "GAP ACCEPT x",
 	"unrecorded|add": "UNRECORDED ADD p0 node 1 0 1 1 0 0 0", "policy|grants": "POLICY GRANTS p0",
 	"del": "DEL a b", "unlink": "UNLINK a b", "exists": "EXISTS a b", "type": "TYPE log", "ttl": "TTL log", "pttl": "PTTL log",
 	"hello": "HELLO 3", "auth": "AUTH x", "select": "SELECT 99", "ping": "PING", "echo": "ECHO x",

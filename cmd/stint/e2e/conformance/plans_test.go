@@ -47,6 +47,10 @@ var planTable = []planRow{
 		"GRANT quota KEY 1 ID order", "GRANT quota KEY 1 ID order", "quota@free: ok quota q=2 r=0 w=86400", "quota@free: denied quota q=2 r=0 w=86400",
 		"OVERRIDE SET quota KEY x10 FOR 1h", "quota@free: ok quota q=11 r=8 w=86400",
 	}},
+	{name: "a reset forgets the count of all tiers and spares a block", steps: []string{
+		"api@pro: ok api q=30 r=29 w=3600", "RESETLIMIT api@fast KEY", "api@pro: ok api q=30 r=29 w=3600",
+		"OVERRIDE SET api KEY BLOCK", "RESETLIMIT api KEY", "api@pro: denied api q=30 r=0 w=3600 never",
+	}},
 	{name: "a raise of a bucket has its rate", atNode: true, steps: []string{"OVERRIDE SET api KEY x2 FOR 1h", "api@pro: ok api q=60 r=59 w=3600"}},
 	{name: "a block holds under all tiers until it ends", steps: []string{
 		"OVERRIDE SET quota KEY BLOCK", "quota@pro: denied quota q=3 r=0 w=86400 never", "quota: denied quota q=1 r=0 w=86400 never",
