@@ -124,7 +124,6 @@ type Cluster interface {
 	introspect.Debugger
 	Tell(message []byte) // broadcasts a pub/sub message to the other nodes
 	AskNodes(ctx context.Context, q store.Query) []store.NodeCounts
-	Now() int64 // reads the decision clock without contacting other nodes, unix ns
 }
 
 // Server is a running server. Make one with New; then Listen, Serve and
@@ -291,7 +290,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.info.Password.Set([]byte(cfg.Password))
 	if cfg.Debug {
-		s.info.Debug = localStore
+		s.info.Debug, s.info.SetOutage = localStore, s.setOutage
 		if cfg.Cluster != nil {
 			s.info.Debug = cfg.Cluster
 		}
@@ -418,6 +417,10 @@ func (s *Server) Listen(ctx context.Context) error {
 			}
 			s.listeners = nil
 			return err
+		}
+		if s.cfg.Debug {
+			bound := transport.FormatAddr(l.Addr())
+			l = newPausableListener(l, func() (net.Listener, error) { return s.listen(context.WithoutCancel(ctx), bound) })
 		}
 		s.listeners = append(s.listeners, l)
 		switch a := l.Addr(); a.Network() {

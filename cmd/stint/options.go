@@ -23,6 +23,8 @@ type serveOptions struct {
 
 	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always with shards and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
 
+	ExitWithStdin bool `help:"Stop when standard input closes, so that a killed test run leaves no server behind." group:"Testing"`
+
 	defaultMemory bool // --max-memory was not given; under a memory cap, that differs from an explicit 0
 }
 

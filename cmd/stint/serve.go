@@ -32,7 +32,7 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	}
 	socket, _ := p.Lookup("NOTIFY_SOCKET")
 	host := &serverProcess{Process: p, log: log, level: level, manager: systemd.New(socket, log), hup: notifySIGHUP()}
-	host.stopRequested, host.skipDelay = watchStopSignals(p, log, c.ShutdownDelay)
+	host.stopRequested, host.skipDelay = watchStopSignals(c.lifetime(p.Stdin), p, log, c.ShutdownDelay)
 	if !c.runsAsSingleServer() {
 		return host.serve(c, nil)
 	}

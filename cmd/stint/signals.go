@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -23,13 +24,27 @@ const reloadWaitTimeout = 500 * time.Millisecond
 // same stop request twice.
 const signalDebounce = 250 * time.Millisecond
 
-// watchStopSignals handles SIGINT and SIGTERM. The first signal cancels stopRequested, and a second signal during
-// the shutdown delay cancels skipDelay. Further signals are ignored, because they would interrupt the final flush.
-// If the shutdown takes longer than shutdownTimeout after the delay, the process exits.
-func watchStopSignals(p *cli.Process, log *slog.Logger, delay time.Duration) (stopRequested, skipDelay context.Context) {
+// lifetime returns a context that ends with stdin, if --exit-with-stdin is set. A read of stdin cannot be
+// interrupted, so its goroutine may last until the process exits.
+func (c *serveOptions) lifetime(stdin io.Reader) context.Context {
+	if !c.ExitWithStdin {
+		return context.Background()
+	}
+	ctx, cancel := context.WithCancelCause(context.Background())
+	go func() {
+		_, _ = io.Copy(io.Discard, stdin) // an error ends the input too
+		cancel(errors.New("standard input is closed"))
+	}()
+	return ctx
+}
+
+// watchStopSignals handles SIGINT and SIGTERM. The first signal, or the end of lifetime, cancels stopRequested. A
+// second signal during the shutdown delay cancels skipDelay. Further signals are ignored, because they would
+// interrupt the final flush. If the shutdown takes longer than shutdownTimeout after the delay, the process exits.
+func watchStopSignals(lifetime context.Context, p *cli.Process, log *slog.Logger, delay time.Duration) (stopRequested, skipDelay context.Context) {
 	// The handler stays installed until the process exits. Otherwise a late signal would kill the process, and turn
 	// a clean shutdown into a failure.
-	stopRequested, _ = signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	stopRequested, _ = signal.NotifyContext(lifetime, syscall.SIGINT, syscall.SIGTERM)
 	skipDelay, skip := context.WithCancel(context.Background())
 	context.AfterFunc(stopRequested, func() {
 		over := time.After(delay)

@@ -1,12 +1,12 @@
 package embedded
 
 import (
-	"net"
 	"os"
 	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/transport"
 )
 
 // logStartupBanner logs one line for the server, and one for each certificate and Redis listener.
@@ -43,19 +43,11 @@ func (s *Server) logStartupBanner() {
 		s.secrets.raft.logCertificate("the Raft certificate", s.log)
 	}
 	for _, a := range s.redis.Addrs() {
-		s.log.Info("listening", "addr", formatAddrAsFlag(a))
+		s.log.Info("listening", "addr", transport.FormatAddr(a))
 	}
 	if a := s.redis.ClusterAddr(); a != nil {
-		s.log.Info("listening for Redis Cluster clients", "cluster_addr", formatAddrAsFlag(a))
+		s.log.Info("listening for Redis Cluster clients", "cluster_addr", transport.FormatAddr(a))
 	}
-}
-
-// formatAddrAsFlag formats an address in the syntax of --addr.
-func formatAddrAsFlag(a net.Addr) string {
-	if n := a.Network(); n == "unix" || n == "tls" {
-		return n + ":" + a.String()
-	}
-	return a.String()
 }
 
 // warnRiskyConfig logs a warning for each setting that is valid but insecure or likely to be unintended.

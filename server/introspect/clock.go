@@ -1,7 +1,8 @@
 package introspect
 
 import (
-	"strconv"
+	"bytes"
+	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/command"
@@ -41,14 +42,20 @@ func (s *Server) clockCommands() []command.Command {
 		{
 			Name: "debug", Group: "server", Since: "0.1.0",
 			Syntax:  "subcommand [argument ...]",
-			Summary: "Changes the server's clock, for tests; needs --enable-debug-command",
+			Summary: "Changes the server's clock, state and ports, for tests; needs --enable-debug-command",
 			Arity:   -2,
 			Traits:  traits.Set{Categories: traits.Admin},
 			Sub: []command.Command{
 				{
-					Name: "clock", Syntax: "<ns | REAL>",
-					Summary: "Stops the clock at a time in Unix nanoseconds, or lets it run again; for tests, with --enable-debug-command",
+					Name: "clock", Syntax: "<+duration | date | ns | REAL>",
+					Summary: "Stops the clock after a duration, at a date or at a time in Unix nanoseconds, or lets it run again; for tests, with --enable-debug-command",
 					Arity:   3, Flags: command.Admin, Conn: s.runDebugClock,
+					Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
+				},
+				{
+					Name: "outage", Syntax: "<ON | OFF>", Since: "0.10.0",
+					Summary: "Closes the Redis ports and all other connections, or opens the ports again; needs --enable-debug-command",
+					Arity:   3, Flags: command.Admin, Conn: s.runDebugOutage,
 					Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 				},
 				{
@@ -95,14 +102,42 @@ func (s *Server) runDebugClock(c *command.ConnCtx) {
 		c.W.OK()
 		return
 	}
-	ns, ok := command.ParseNumber(c.Args[2], limit.MaxTime)
+	ns, ok := parseDebugTime(c.Args[2], s.Debug.Now())
 	if !ok {
-		c.W.Error(command.ErrInvalid("time", c.Args[2], "unix nanoseconds from 0 to "+strconv.FormatInt(limit.MaxTime, 10)+", or REAL"))
+		last := time.Unix(0, limit.MaxTime).UTC().Format(time.DateOnly)
+		c.W.Error(command.ErrInvalid("time", c.Args[2], "+60s, 2030-02-01, 2030-02-01T09:00:00Z, unix nanoseconds or REAL, for a time from 1970 to "+last))
 		return
 	}
 	s.setDebugClock(true)
-	s.Debug.FreezeClock(int64(ns))
+	s.Debug.FreezeClock(ns)
 	c.W.OK()
+}
+
+// parseDebugTime returns the time that an argument of DEBUG CLOCK names, in unix ns. A date without a zone is in UTC.
+func parseDebugTime(arg []byte, now int64) (int64, bool) {
+	if text, relative := bytes.CutPrefix(arg, []byte("+")); relative {
+		step, ok := limit.ParseDuration(text)
+		return now + step, ok && step <= limit.MaxTime-now
+	}
+	for _, layout := range []string{time.DateOnly, time.RFC3339, "2006-01-02T15:04:05"} {
+		if t, err := time.Parse(layout, string(arg)); err == nil {
+			return t.UnixNano(), t.Unix() >= 0 && !t.After(time.Unix(0, limit.MaxTime))
+		}
+	}
+	ns, ok := command.ParseNumber(arg, limit.MaxTime)
+	return int64(ns), ok
+}
+
+func (s *Server) runDebugOutage(c *command.ConnCtx) {
+	on := command.EqualFold(c.Args[2], "ON")
+	switch {
+	case s.SetOutage == nil:
+		c.W.Error(command.ErrNoDebug)
+	case !on && !command.EqualFold(c.Args[2], "OFF"):
+		c.W.Error(command.ErrSyntax)
+	default:
+		replyOKOrError(c, s.SetOutage(on, c.Conn.ID))
+	}
 }
 
 // setDebugClock tells the keyspace whether the clock is frozen. Set the flag before freezing the clock and clear it

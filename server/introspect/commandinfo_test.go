@@ -142,8 +142,9 @@ func TestGetKeysAgreesWithTheSyntaxOfEveryCommand(t *testing.T) {
 func TestHelpListsTheSubcommands(t *testing.T) {
 	s := newServer()
 	got := call(t, s, newConn(s), "DEBUG", "HELP")
-	const want = "*7\r\n+DEBUG <subcommand> [<arg> ...]. Subcommands are:\r\n+CLOCK <ns | REAL>\r\n" +
-		"+    Stops the clock at a time in Unix nanoseconds, or lets it run again; for tests, with --enable-debug-command.\r\n" +
+	const want = "*9\r\n+DEBUG <subcommand> [<arg> ...]. Subcommands are:\r\n+CLOCK <+duration | date | ns | REAL>\r\n" +
+		"+    Stops the clock after a duration, at a date or at a time in Unix nanoseconds, or lets it run again; for tests, with --enable-debug-command.\r\n" +
+		"+OUTAGE <ON | OFF>\r\n+    Closes the Redis ports and all other connections, or opens the ports again; needs --enable-debug-command.\r\n" +
 		"+STAMP\r\n+    Shows the time of the current decisions, in Unix nanoseconds.\r\n" +
 		"+RESET\r\n+    Deletes everything except limits from configuration files; needs --enable-debug-command.\r\n"
 	if got != want {

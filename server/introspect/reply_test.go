@@ -143,6 +143,7 @@ func (p *fakePersist) Info() store.SaveStatus { return p.info }
 
 type fakeDebug struct{ log []string }
 
+func (d *fakeDebug) Now() int64           { return 1000 }
 func (d *fakeDebug) FreezeClock(ns int64) { d.log = append(d.log, fmt.Sprint("freeze ", ns)) }
 func (d *fakeDebug) RunClock()            { d.log = append(d.log, "run") }
 func (d *fakeDebug) Reset() error         { d.log = append(d.log, "reset"); return nil }

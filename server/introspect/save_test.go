@@ -72,13 +72,32 @@ func TestDebug(t *testing.T) {
 	if got := fmt.Sprint(d.log); got != "[freeze 0 freeze 4611686018427387903 freeze 5 run reset]" {
 		t.Errorf("did %s", got)
 	}
-	for _, bad := range []string{"4611686018427387904", "-1", "1.5", "+1", "01", "", "x", "18446744073709551616"} {
-		want := "-ERR invalid time '" + bad + "': want unix nanoseconds from 0 to 4611686018427387903, or REAL\r\n"
+	for _, bad := range []string{"4611686018427387904", "-1", "1.5", "+1", "01", "", "x", "18446744073709551616", "+", "+-1s", "+1M", "+60000d", "2030-02-30", "1969-12-31", "2116-02-21", "9999-01-01"} {
+		want := "-ERR invalid time '" + bad + "': want +60s, 2030-02-01, 2030-02-01T09:00:00Z, unix nanoseconds or REAL, for a time from 1970 to 2116-02-20\r\n"
 		if got := call(t, s, conn, "DEBUG", "CLOCK", bad); got != want {
 			t.Errorf("%q: %q", bad, got)
 		}
 	}
 	if len(d.log) != 5 {
 		t.Error("a refused time was set")
+	}
+}
+
+func TestDebugClockTakesStepsAndDates(t *testing.T) {
+	for arg, want := range map[string]int64{
+		"+60s":                        60e9 + 1000,
+		"+1d12h":                      36*3600e9 + 1000,
+		"+0s":                         1000,
+		"2030-02-01":                  1896134400e9,
+		"2030-02-01T09:00:00":         1896166800e9,
+		"2030-02-01T09:00:00+01:00":   1896163200e9,
+		"2030-02-01T09:00:00.000001Z": 1896166800e9 + 1000,
+	} {
+		s, d := newServer(), &fakeDebug{}
+		s.Debug = d
+		reply := call(t, s, newConn(s), "DEBUG", "CLOCK", arg)
+		if got := fmt.Sprint(d.log); reply != "+OK\r\n" || got != fmt.Sprintf("[freeze %d]", want) {
+			t.Errorf("%s: replied %q and did %s, want a freeze at %d", arg, reply, got, want)
+		}
 	}
 }

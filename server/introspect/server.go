@@ -87,6 +87,7 @@ type Server struct {
 	Persist    Persister                                        // nil if there is no state file
 	TLS        func() transport.CertificateInfo                 // nil if no listener uses TLS
 	Debug      Debugger                                         // nil if DEBUG is disabled
+	SetOutage  func(on bool, keep uint64) error                 // DEBUG OUTAGE, which spares the connection keep; nil if DEBUG is disabled
 	Cluster    Cluster                                          // nil if there is no Raft log
 	Sidecar    *upstream.Store                                  // nil unless this server is a sidecar
 	Router     *router.Router                                   // nil if there is no Raft log
@@ -225,6 +226,7 @@ type Persister interface {
 
 // Debugger implements DEBUG CLOCK and DEBUG RESET.
 type Debugger interface {
+	Now() int64           // reads the decision clock without contacting other nodes, in Unix ns
 	FreezeClock(ns int64) // stops the clock at the given Unix time
 	RunClock()            // unfreezes the clock
 	Reset() error         // clears the state and the latest observed time

@@ -118,6 +118,9 @@ func (s *Store) Update(_ context.Context, f func(*engine.Tx)) error {
 	return nil
 }
 
+// Now returns the time of a decision that would be made now, in unix ns.
+func (s *Store) Now() int64 { return max(s.clock.Now(), s.ks.Latest()) }
+
 // FreezeClock freezes the decision clock at the unix time ns.
 func (s *Store) FreezeClock(ns int64) { s.clock.Freeze(ns) }
 

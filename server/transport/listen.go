@@ -20,6 +20,14 @@ const unixPrefix = "unix:"
 // IsUnix reports whether addr names a unix socket.
 func IsUnix(addr string) bool { return strings.HasPrefix(addr, unixPrefix) }
 
+// FormatAddr formats a listener's address in the syntax of Listen and ListenTLS.
+func FormatAddr(a net.Addr) string {
+	if n := a.Network(); n == "unix" || n == "tls" {
+		return n + ":" + a.String()
+	}
+	return a.String()
+}
+
 // Listen opens a listener: host:port for TCP, unix:/path for a unix socket. TCP connections use TCP_NODELAY, and
 // send keepalive probes after an idle minute to detect dead clients.
 //

@@ -56,6 +56,7 @@ type Server struct {
 
 	mu           sync.Mutex // protects the fields below; never held while anything waits
 	lastID       uint64
+	suspended    bool
 	conns        map[uint64]*conn
 	listeners    map[net.Listener]struct{}
 	closedTotals trafficTotals // traffic of closed connections
@@ -169,7 +170,7 @@ func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 		rejection = s.o.Admit(nc)
 	}
 	s.mu.Lock()
-	if s.draining.Load() {
+	if s.draining.Load() || s.suspended {
 		s.mu.Unlock()
 		_ = nc.Close()
 		return
@@ -214,6 +215,25 @@ func (s *Server) Kill(id uint64) bool {
 		c.kill()
 	}
 	return c != nil
+}
+
+// Suspend closes all connections except the one with the ID keep, and each new one until Resume.
+func (s *Server) Suspend(keep uint64) {
+	s.mu.Lock()
+	s.suspended = true
+	s.mu.Unlock()
+	for _, c := range s.openConns() {
+		if c.info.ID != keep {
+			c.kill()
+		}
+	}
+}
+
+// Resume undoes Suspend.
+func (s *Server) Resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.suspended = false
 }
 
 // Wake makes the connection with the given ID call Session.Messages, and reports whether the connection exists.

@@ -68,3 +68,22 @@ func TestDocumentedDebugReset(t *testing.T) {
 		}
 	}
 }
+
+func TestTheServerExitsWithItsInputOnlyIfAsked(t *testing.T) {
+	t.Parallel()
+	unasked := start(t, "--durability", "none") // its input is /dev/null
+	input, parent, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer input.Close()
+	args := []string{"--addr", "127.0.0.1:0", "--durability", "none", "--exit-with-stdin"}
+	asked := &Server{t: t, Process: harness.Launch(t, harness.Command{Args: args, Stdin: input})}
+	asked.awaitListening()
+	expect(t, asked.Dial().Do("PING"), "PONG")
+	parent.Close()
+	if code := asked.Wait(); code != 0 {
+		t.Errorf("the exit code is %d:\n%s", code, asked.Log())
+	}
+	expect(t, unasked.Dial().Do("PING"), "PONG")
+}
