@@ -10,17 +10,27 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// TOP DENIED samples the checks, so after a burst it can miss a key, or overestimate one many times over. REFUSALS
-// counts every denial, by minute. This file corrects the former with the latter.
+// TOP DENIED has moving averages of a sample. After a burst it can miss a key or overestimate one many times over, and
+// even on a quiet server 25 denials give an average of 17. REFUSALS counts every denial, by minute. So TOP only
+// nominates keys, and this file takes their numbers from REFUSALS.
+
+// countedMinutes is how many full minutes of denials are counted, besides the current one. The admin UI's charts cover
+// the same time.
+const countedMinutes = 15
 
 // maxDegradedHistories is how many keys' denial histories are read while a node is missing. Each query can wait half
 // a second for that node.
 const maxDegradedHistories = 3
 
-// TopWithCounts is like Top, but its list of denied keys is for people to read. An estimate that is mostly sampling
-// error gives way to Rate.Denials, and recently denied keys that the sample has missed fill the spare rows.
+// TopWithCounts is like Top, but its list of denied keys is for people to read. Each key has its exact number of
+// recent denials in Rate.Denials, and keys that the sample has missed fill the spare rows.
 func TopWithCounts(ctx context.Context, s Server) (*TopKeys, error) {
-	return readTopOfLiveShards(ctx, s, true)
+	return readTopOfLiveShards(ctx, s, topOptions{withCounts: true, withOverrides: true})
+}
+
+// TopWithoutOverrides is TopWithCounts without the scan of all overrides, which is too slow to poll.
+func TopWithoutOverrides(ctx context.Context, s Server) (*TopKeys, error) {
+	return readTopOfLiveShards(ctx, s, topOptions{withCounts: true})
 }
 
 // denialRecord is a row of a REFUSALS reply: the denials of one key in one minute.
@@ -41,6 +51,9 @@ func parseDenialRecords(r resp.Reply) (records []denialRecord) {
 	return records
 }
 
+// firstCountedMinuteMs returns the start of the earliest minute whose denials are counted.
+func firstCountedMinuteMs(nowMs int64) int64 { return (nowMs/minuteMs - countedMinutes) * minuteMs }
+
 // decayedCount returns the count with the half-life of TOP's estimates, as if the denials were in the middle of the
 // minute.
 func (d denialRecord) decayedCount(nowMs int64) float64 {
@@ -49,7 +62,7 @@ func (d denialRecord) decayedCount(nowMs int64) float64 {
 }
 
 // appendUnsampledKeys appends a row without a rate for each key of latest that rates lacks, the most denied first, up
-// to deniedCount rows in all. Like TOP, it omits a key whose count has decayed to zero.
+// to deniedCount rows in all. It omits a key without a denial in the counted minutes.
 func appendUnsampledKeys(rates []Rate, latest []denialRecord, nowMs int64) []Rate {
 	sampled := map[string]bool{}
 	for _, key := range unescapeRateKeys(rates) {
@@ -59,7 +72,7 @@ func appendUnsampledKeys(rates []Rate, latest []denialRecord, nowMs int64) []Rat
 	for _, d := range slices.SortedStableFunc(slices.Values(latest), mostDeniedFirst) {
 		key := Unescape(d.key)
 		truncated := key[:min(len(key), maxTopKeyLen)]
-		recent := math.Round(d.decayedCount(nowMs)) > 0
+		recent := d.startMs >= firstCountedMinuteMs(nowMs)
 		if recent && !sampled[truncated] && len(rates) < deniedCount {
 			rates = append(rates, Rate{Key: d.key})
 		}
@@ -67,22 +80,16 @@ func appendUnsampledKeys(rates []Rate, latest []denialRecord, nowMs int64) []Rat
 	return rates
 }
 
-// countUncertainRates gives an exact count to each row that has no rate, or one below twice its error bound, and
-// ranks the rows again. latest holds the last record of the recently denied keys. degraded means that a node is not
-// responding.
-func countUncertainRates(ctx context.Context, s Server, rates []Rate, latest []denialRecord, nowMs int64, degraded bool) ([]Rate, error) {
-	var uncertain []*Rate
-	var commands [][]string
-	for i, r := range rates {
-		if r.PerMinute == 0 || r.PerMinute < 2*r.ErrorPerMinute {
-			uncertain = append(uncertain, &rates[i])
-			commands = append(commands, []string{"REFUSALS", Unescape(r.Key), "COUNT", strconv.Itoa(recentMinutes + 1)})
-		}
-	}
+// readDenialHistories returns the REFUSALS reply for each row. degraded means that a node is not responding, and
+// then only the first rows get one.
+func readDenialHistories(ctx context.Context, s Server, rates []Rate, degraded bool) (histories []resp.Reply, err error) {
 	if degraded {
-		commands = commands[:min(len(commands), maxDegradedHistories)]
+		rates = rates[:min(len(rates), maxDegradedHistories)]
 	}
-	var histories []resp.Reply
+	var commands [][]string
+	for _, key := range unescapeRateKeys(rates) {
+		commands = append(commands, []string{"REFUSALS", key, "COUNT", strconv.Itoa(countedMinutes + 1)})
+	}
 	for chunk := range slices.Chunk(commands, topCount) { // each query is a round trip between nodes, and a pipeline has one timeout
 		replies, err := sendBestEffort(ctx, s, chunk...)
 		if err != nil {
@@ -90,16 +97,37 @@ func countUncertainRates(ctx context.Context, s Server, rates []Rate, latest []d
 		}
 		histories = append(histories, replies...)
 	}
-	for i, r := range uncertain {
+	return histories, nil
+}
+
+// countedSinceMs returns the time from which the histories are complete. found is the reply of REFUSALS FIND. It
+// serves only if there is no history, because its own time is later when it lists its maximum of keys.
+func countedSinceMs(histories []resp.Reply, found resp.Reply, nowMs int64) int64 {
+	if len(histories) == 0 {
+		histories = []resp.Reply{found}
+	}
+	sinceMs := firstCountedMinuteMs(nowMs)
+	for _, history := range histories {
+		sinceMs = max(sinceMs, replyInt(itemAt(history, 0))*1000)
+	}
+	return min(sinceMs, nowMs)
+}
+
+// rankByDenials gives each row its exact count, and sorts the rows by it. A row without a history is counted from
+// latest, which holds the last record of the recently denied keys.
+func rankByDenials(rates []Rate, histories []resp.Reply, latest []denialRecord, nowMs int64) []Rate {
+	for i := range rates {
+		r := &rates[i]
 		if i < len(histories) {
 			r.countDenials(parseDenialRecords(histories[i]), nowMs)
 		} else if last := slices.IndexFunc(latest, func(d denialRecord) bool { return d.key == r.Key }); last >= 0 {
 			r.countDenials(latest[last:last+1], nowMs)
 		}
 	}
-	rates = slices.DeleteFunc(rates, func(r Rate) bool { return r.PerMinute == 0 && r.Denials == 0 })
-	slices.SortStableFunc(rates, func(a, b Rate) int { return cmp.Compare(b.PerMinute, a.PerMinute) })
-	return rates, nil
+	rank := func(r Rate) int64 { return cmp.Or(r.Denials, r.PerMinute) }
+	rates = slices.DeleteFunc(rates, func(r Rate) bool { return rank(r) == 0 })
+	slices.SortStableFunc(rates, func(a, b Rate) int { return cmp.Compare(rank(b), rank(a)) })
+	return rates
 }
 
 // countDenials sets r.Denials from the key's records, which have the latest first, and derives the rate from the same
@@ -107,7 +135,7 @@ func countUncertainRates(ctx context.Context, s Server, rates []Rate, latest []d
 func (r *Rate) countDenials(records []denialRecord, nowMs int64) {
 	decayed := 0.0
 	for _, d := range records {
-		recent := d.startMs >= nowMs-(recentMinutes+1)*minuteMs
+		recent := d.startMs >= firstCountedMinuteMs(nowMs)
 		if recent && d.shadow == r.Shadow {
 			r.Denials += d.count
 			r.DenialsSinceMs = d.startMs

@@ -65,7 +65,7 @@ func TestTopCountsWhatTheSampleCannotTell(t *testing.T) {
 	n.deny("trial", 5, "SHADOW")
 	n.setSample(sampled("p:lucky", 900, 900), sampled("p:burst", 660, 870), sampled("p:evicted", 20, 20), sampled("p:steady", 10, 0))
 
-	want := "p:burst=920@20 p:missed=30@21 p:evicted~14 p:steady~7 p:trial=5@21(shadow) p:lucky=2@21"
+	want := "p:burst=920@20 p:missed=30@21 p:evicted~14 p:steady=10@21 p:trial=5@21(shadow) p:lucky=2@21"
 	if got := n.deniedRows(); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -73,6 +73,40 @@ func TestTopCountsWhatTheSampleCannotTell(t *testing.T) {
 	n.ok(err)
 	if len(top.Denied) != 4 || top.Denied[0] != (Rate{Key: "p:lucky", PerMinute: 624, ErrorPerMinute: 624}) {
 		t.Errorf("Top does not return the sample: %+v", top.Denied)
+	}
+}
+
+func TestTopCountsTheDenialsOfAQuietServer(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/h")
+	n.keys.BeginRefusals(n.clock.Now())
+	n.deny("a", 25)
+	n.deny("b", 5)
+	n.deny("c", 4)
+	for _, c := range []struct {
+		minute, since int64
+		want          string
+	}{{0, 0, "p:a=25@0 p:b=5@0 p:c=4@0"}, {15, 0, "p:a=25@0 p:b=5@0 p:c=4@0"}, {16, 1, ""}} {
+		n.at(c.minute * minuteMs)
+		top, err := TopWithoutOverrides(t.Context(), n)
+		n.ok(err)
+		if got, since := n.deniedRows(), (top.CountedSinceMs-start)/minuteMs; got != c.want || since != c.since {
+			t.Errorf("in minute %d: %q since minute %d, want %q since %d", c.minute, got, since, c.want, c.since)
+		}
+	}
+}
+
+func TestTopListsBlocksFirst(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET q calendar-window 10 month")
+	for i := range 120 {
+		n.do(fmt.Sprint("OVERRIDE SET q c", i, " DAY 15"))
+	}
+	n.do("OVERRIDE SET q z BLOCK NOTE fraud")
+	n.do("OVERRIDE SET q y x2")
+	top, err := Top(t.Context(), n)
+	n.ok(err)
+	first := top.Exceptions
+	if len(first) != overrideCount || !top.MoreExceptions || first[0].Note != "fraud" || first[1].Key != "q:y" || first[2].Key != "q:c0" {
+		t.Errorf("%d overrides, more: %v, %+v", len(first), top.MoreExceptions, first[:3])
 	}
 }
 
@@ -97,7 +131,7 @@ func TestTopListsALongKeyOnce(t *testing.T) {
 	n := newNode(t).doAll("POLICY SET p 1 1/h")
 	long := strings.Repeat("k", 2*maxTopKeyLen)
 	n.deny(long, 3)
-	if got := n.deniedRows(); got != "p:"+long+"~2" {
+	if got := n.deniedRows(); got != "p:"+long+"=3@0" {
 		t.Error(got)
 	}
 }

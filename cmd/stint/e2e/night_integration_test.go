@@ -89,7 +89,7 @@ What you can do:
   stint override api:acme-corp x10 --for 12h
       Gives this key alone a burst of 200, then 1,000 a minute, for 12 hours. It keeps its usage, and may go on immediately.
 `, "why", "ACME")
-	n.says(0, "Denied most, a minute:\n  api:acme-corp  ", "top")
+	n.says(0, "Denied most:\n  api:acme-corp  ", "top")
 	n.says(1, "stint: the key is ambiguous, so nothing was changed. Give one of api:acme, api:acme-corp\n", "unblock", "acme")
 	n.says(0, "api:acme-corp passes now. Nothing is used: all 20 are left.", "unblock", "acme-corp")
 	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "20")), "[1 20 0 0 12000 ok]")

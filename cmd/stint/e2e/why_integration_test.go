@@ -40,7 +40,7 @@ func TestWhyAndTopKnowShadowMode(t *testing.T) {
 		{"call LIMIT api acme SHADOW", 0, "ok", ""},
 		{"call LIMIT api acme SHADOW", 0, "shadow", ""},
 		{"call LIMIT @trial header:K=acme 2", 0, "shadow", ""},
-		{"top", 0, "Nobody was denied in the last minutes. Over the limit but allowed in shadow mode, a minute:", "Denied most"},
+		{"top", 0, "Nobody was denied in the last minutes. Over the limit but allowed in shadow mode:", "Denied most"},
 		{"top --json", 0, `"shadow": true`, ""},
 		{"why api:acme", 1, "passed in shadow mode. Requests that are not in shadow mode are denied.", "Denials since"},
 		{"why cme", 1, "denied now: 1.", ""},
@@ -48,7 +48,7 @@ func TestWhyAndTopKnowShadowMode(t *testing.T) {
 		{"call LIMIT api acme", 3, "quota", ""},
 		{"call LIMIT api acme SHADOW", 0, "shadow", ""},
 		{"why api:acme", 1, "api:acme is denied", "No denial"},
-		{"top", 0, "Denied most, a minute: api:acme", ""},
+		{"top", 0, "Denied most: api:acme", ""},
 	})
 }
 

@@ -352,9 +352,9 @@ func (p *Printer) Top(t *operate.TopKeys) {
 		rates       []operate.Rate
 		hideNoise   bool // omit the keys whose rate is mostly estimation error
 	}{
-		{title: "Denied most, a minute:", none: nobody, rates: denied},
-		{title: "Over the limit but allowed in shadow mode, a minute:", rates: shadowed},
-		{title: "Checked most, a minute:", none: noRequests, rates: t.Busy, hideNoise: true},
+		{title: "Denied most:", none: nobody, rates: denied},
+		{title: "Over the limit but allowed in shadow mode:", rates: shadowed},
+		{title: "Checked most, estimated:", none: noRequests, rates: t.Busy, hideNoise: true},
 	} {
 		if len(list.rates) == 0 {
 			if list.none != "" {
@@ -365,13 +365,12 @@ func (p *Printer) Top(t *operate.TopKeys) {
 		p.printLine("%s", list.title)
 		var names, texts []string
 		for _, r := range list.rates {
-			noisy := r.ErrorPerMinute > 5 && r.PerMinute < 2*r.ErrorPerMinute
-			text := fmt.Sprint(r.PerMinute)
+			text := fmt.Sprint(r.PerMinute, " a minute")
 			switch {
-			case noisy && list.hideNoise:
+			case r.IsMostlyError() && list.hideNoise:
 				continue
-			case noisy:
-				text += fmt.Sprint(" ± ", r.ErrorPerMinute)
+			case r.IsMostlyError():
+				text = fmt.Sprint(r.PerMinute, " ± ", r.ErrorPerMinute, " a minute")
 			case r.Denials > 0:
 				text = fmt.Sprint(r.Denials, " in total since ", p.Moment(r.DenialsSinceMs, t.TimeMs))
 			}
@@ -389,6 +388,9 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	}
 	if t.Exceptions != nil {
 		p.Exceptions(t.Exceptions, t.TimeMs)
+		if t.MoreExceptions {
+			p.printLine("  and more. To list all: %s", p.withConnectionFlags("stint override"))
+		}
 	} else {
 		p.printLine("The overrides are not known while a shard is down: stint status says which.")
 	}

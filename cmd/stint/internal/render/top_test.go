@@ -40,7 +40,7 @@ func TestTopHidesNoDeniedKey(t *testing.T) {
 	var out strings.Builder
 	p := Printer{W: &out, Zone: time.UTC}
 	p.Top(&operate.TopKeys{Denied: noisy, Busy: noisy})
-	const want = "Denied most, a minute:\n  api:k  458 ± 604\n\nChecked most, a minute:\n  no key stands out\n"
+	const want = "Denied most:\n  api:k  458 ± 604 a minute\n\nChecked most, estimated:\n  no key stands out\n"
 	if !strings.HasPrefix(out.String(), want) {
 		t.Error(&out)
 	}

@@ -12,6 +12,6 @@ func TestTopShowsTheKeyOfABurst(t *testing.T) {
 	if _, err := d.connect().Do(t.Context(), append(burst, few...)...); err != nil {
 		t.Fatal(err)
 	}
-	d.want("top", "Denied most, a minute:\n  api:worst  920 in total since ", "\n  api:other  ", "exit 0")
+	d.want("top", "Denied most:\n  api:worst  920 in total since ", "\n  api:other  3 in total since ", "exit 0")
 	d.want("top --json", `"key": "api:worst"`, `"error_per_minute"`, `!"denials`)
 }

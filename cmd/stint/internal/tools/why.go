@@ -353,8 +353,8 @@ type topCommand struct{ Operator }
 // Help returns the long description for --help.
 func (*topCommand) Help() string {
 	return "It shows the keys that are denied most, those that shadow mode would deny, those that are checked most, and the overrides that operators have made.\n" + `
-The rates are estimates from a sample. If the sample is too small for a denied key, its row has
-the exact number of denials instead, except in --json.
+Denials are exact counts of the last 15 minutes. The rates of checks are estimates from a sample,
+as are all rates in --json.
 ` + exitCodesHelp
 }
 
