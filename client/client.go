@@ -101,7 +101,7 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 		flushTimeout:   o.FlushTimeout,
 		reporter:       unsettledReporter{callback: o.OnUnsettled, maxBacklog: defaultMaxUnsettled + min(o.MaxUnsettled, math.MaxInt32/2)},
 	}
-	c.queue = settlementQueue{client: c, size: o.MaxUnsettled, notices: make(map[string]*queuedSettlement)}
+	c.queue = settlementQueue{client: c, size: o.MaxUnsettled, retryNow: make(chan struct{}, 1), notices: make(map[string]*queuedSettlement)}
 	if o.OnChange == nil {
 		o.OnChange = c.logBreakerChange
 	}
@@ -171,7 +171,7 @@ func (c *Client) Close() error {
 	if c.loans != nil {
 		c.loans.Close()
 	}
-	stopped := c.queue.flush(giveUp)
+	stopped := c.queue.flushAndClose(giveUp)
 	err := c.disconnect() // also aborts any pipeline that is waiting for a reply
 	if stopped != nil {
 		<-stopped

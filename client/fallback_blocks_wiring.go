@@ -46,10 +46,10 @@ func (c *Client) updateBlockCache(policy, key, address string, r *Result) {
 	c.denials.Note(time.Now().UnixNano(), share.Caller{Key: stored, UnlessBlocked: parseAddress(address)}, reason, r.Limit, waitMs)
 }
 
-// dropCachedBlock deletes a key's cached block after Unblock, so that the block is not enforced in a later outage.
-// A cached ban stays.
-func (c *Client) dropCachedBlock(policy, key string) {
-	if r, ok := c.findCachedBlock(&checkParams{policy: policy, key: key}); ok && r.Reason == "blocked" {
+// dropCachedDenial deletes a key's cached block after Unblock, or its ban after Reset, so that a later outage does not
+// enforce it. A cached denial with another reason stays.
+func (c *Client) dropCachedDenial(policy, key, reason string) {
+	if r, ok := c.findCachedBlock(&checkParams{policy: policy, key: key}); ok && r.Reason == reason {
 		c.cacheBlockState(policy, key, limit.Consume, &Result{Reason: "ok"})
 	}
 }

@@ -11,6 +11,7 @@ func TestDenialsOfPlansInAnOutage(t *testing.T) {
 	replies := map[string]any{
 		"blocked": []any{0, 10, 0, -1, -1, "blocked"}, "lifted": []any{0, 10, 0, -1, -1, "blocked"},
 		"banned": []any{0, 10, 0, 60000, 60000, "banned"}, "spent": []any{0, 0, 0, -1, -1, "quota"},
+		"reset": []any{0, 10, 0, 60000, 60000, "banned"},
 	}
 	bubble(t, Options{Mode: Open}, func(args []string) any { return replies[args[2]] }, func(t *testing.T, f *fake, c *Client) {
 		ctx := t.Context()
@@ -23,8 +24,11 @@ func TestDenialsOfPlansInAnOutage(t *testing.T) {
 		if err := errors.Join(errorOf(c.Unblock(ctx, "api", "lifted")), errorOf(c.Unblock(ctx, "api", "banned"))); err != nil {
 			t.Fatal(err)
 		}
+		if err := errors.Join(errorOf(c.Reset(ctx, "api", "reset")), errorOf(c.Reset(ctx, "api", "blocked"))); err != nil {
+			t.Fatal(err)
+		}
 		f.set(true, always(hangUp{}))
-		for key, want := range map[string]string{"blocked": "blocked", "banned": "banned", "lifted": "open", "spent": "open"} {
+		for key, want := range map[string]string{"reset": "open", "blocked": "blocked", "banned": "banned", "lifted": "open", "spent": "open"} {
 			if r, err := c.Limit(ctx, "api@pro", key); err != nil || r.Reason != want {
 				t.Errorf("%s: %+v, %v", key, r, err)
 			}

@@ -23,7 +23,7 @@ func (c *Client) attributeBlocks(ctx context.Context, requests []Request, rows [
 		}
 		q.blockIsAmbiguous = false
 		if reason != "blocked" {
-			c.dropCachedBlock(q.policy, q.key)
+			c.dropCachedDenial(q.policy, q.key, "blocked")
 			rows[i].([]any)[1+reasonField] = reasonAddress
 		}
 	}

@@ -110,7 +110,7 @@ type Options struct {
 	// request takes one entry for each of its limits. The default is 10,000. A full queue drops the entry that changes
 	// the bill by the fewest units.
 	MaxUnsettled int
-	// FlushTimeout bounds how long Close keeps sending queued final costs and cancellations. The default is 10 s.
+	// FlushTimeout bounds how long Close and Flush keep sending queued final costs and cancellations. The default is 10 s.
 	// If OnUnsettled is set, the last tenth is reserved for calling it.
 	FlushTimeout time.Duration
 	// OnUnsettled is called for each final cost or cancellation that the client gives up on, even if a caller also

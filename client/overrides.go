@@ -94,7 +94,7 @@ func (c *Client) Block(ctx context.Context, policy, key string, duration time.Du
 func (c *Client) Unblock(ctx context.Context, policy, key string) (found bool, err error) {
 	o := c.doIdempotent(ctx, "OVERRIDE", "DEL", withoutTier(policy), key, "BLOCK")
 	if o.err == nil {
-		c.dropCachedBlock(policy, key)
+		c.dropCachedDenial(policy, key, "blocked")
 	}
 	return c.parseBoolReply(&o)
 }

@@ -20,6 +20,7 @@ func TestOverrideCommands(t *testing.T) {
 			c.Block(ctx, "api@pro", "k", time.Nanosecond, "fraud"),
 			errorOf(c.EndOverride(ctx, "api@pro", "k")),
 			errorOf(c.Unblock(ctx, "@rule", "k")),
+			errorOf(c.Reset(ctx, "api@pro", "k")),
 			errorOf(c.Grant(ctx, "quota@pro", "k", -5, "refund-7")),
 		)
 		if err != nil {
@@ -36,6 +37,7 @@ func TestOverrideCommands(t *testing.T) {
 			"OVERRIDE SET api k BLOCK KEEPBLOCK FOR 1ms NOTE fraud",
 			"OVERRIDE DEL api k KEEPDAY KEEPBLOCK",
 			"OVERRIDE DEL @rule k BLOCK",
+			"RESETLIMIT api k",
 			"GRANT quota k -5 ID refund-7",
 		)
 	})

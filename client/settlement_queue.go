@@ -41,11 +41,14 @@ type settlementQueue struct {
 	client *Client
 	size   int
 
+	retryNow chan struct{} // ends a backoff of the sender goroutine
+
 	mu          sync.Mutex
 	settlements settlementHeap
 	notices     map[string]*queuedSettlement // the loss notices among the settlements, by policy
 	added       uint64
 	idle        chan struct{} // closed when the sender goroutine exits; nil if none is running
+	progress    chan struct{} // closed after the next batch; nil if no Flush waits
 	closed      bool
 	warned      bool // a warning was logged since the queue was last empty
 	warnedAt    time.Time
@@ -144,6 +147,7 @@ func (q *settlementQueue) sendUntilEmpty() {
 			items = q.beginBatch(items)
 			advanced := q.sendBatch(node, items)
 			q.finishBatch(items)
+			q.announceProgress()
 			if advanced < len(items) {
 				node++ // another node may be able to reach the leader or the shard
 			}
@@ -153,6 +157,7 @@ func (q *settlementQueue) sendUntilEmpty() {
 			}
 			select {
 			case <-time.After(withJitter(backoff)):
+			case <-q.retryNow:
 			case <-c.running.Done():
 			}
 			backoff = min(2*backoff, maxBatchBackoff)
@@ -265,28 +270,6 @@ func isRecoverable(err error) bool { return errors.Is(err, ErrUnavailable) || er
 func (c *Client) failedByShutdown(s *settlement) bool {
 	_, replied := errors.AsType[redis.Error](s.err)
 	return errors.Is(s.err, ErrUnavailable) && !replied && !c.isRetryable(s.err)
-}
-
-// flush waits until the queue is empty or the deadline has passed, and then closes the queue to new settlements.
-// When the client stops, the sender goroutine drops the remaining settlements and closes the returned channel. The
-// channel is nil if no sender is running.
-func (q *settlementQueue) flush(deadline time.Time) (stopped <-chan struct{}) {
-	ctx, cancel := context.WithDeadline(context.Background(), deadline)
-	defer cancel()
-	for {
-		q.mu.Lock()
-		idle := q.idle
-		closed := idle == nil || ctx.Err() != nil
-		q.closed = closed
-		q.mu.Unlock()
-		if closed {
-			return idle
-		}
-		select {
-		case <-idle:
-		case <-ctx.Done():
-		}
-	}
 }
 
 // settlementHeap implements heap.Interface. Its root is the settlement that a full queue drops.

@@ -1,0 +1,3 @@
+policies:
+  quota:
+    calendar-window: {limit: 2, period: month}
