@@ -13,6 +13,7 @@ import (
 // Refund returns ErrWrongType for a Redis value, and for leases, which must be released instead. On an Overlay it
 // can also return ErrTooLarge. A refund needs no memory.
 func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
+	of = tx.ks.correctAge(of)
 	units = refundableUnits(tx, key, units, of)
 	restoreSavedCount(tx, key)
 	return tx.refundUnits(key, units, of)
@@ -22,6 +23,7 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 // that time refunds nothing, and returns the limiter's state. The ID is stored and evicted like a settled receipt.
 // After an error nothing has changed.
 func (tx *Tx) RefundOnce(key []byte, units int64, of limit.Taken, id []byte, ttl int64) (limit.Result, error) {
+	of = tx.ks.correctAge(of)
 	units = refundableUnits(tx, key, units, of)
 	restoreSavedCount(tx, key)
 	one := tx.scratch().one[:]

@@ -62,6 +62,7 @@ type Keyspace struct {
 	_      cacheLinePad
 
 	clockOffset    atomic.Int64                       // decision time minus wall-clock time, in ns: see SetAhead
+	debugStep      atomic.Int64                       // the last step of a clock that a test has stopped, in ns; 0 while the clock runs
 	forgotten      atomic.Int64                       // see Stats.Forgotten
 	undecided      [policy.FailLocal + 1]atomic.Int64 // see CountUndecided
 	denialLogStart atomic.Int64                       // see BeginRefusals

@@ -18,7 +18,7 @@ const (
 // backwards only if the wall clock does, or after Reset or Replace.
 func (tx *Tx) UniqueNow() int64 {
 	s := &tx.shared
-	if tx.ks.unique.debugClock.Load() {
+	if tx.ks.debugStep.Load() > 0 {
 		now := tx.Wall(tx.now) + s.ticks*microsecondNs
 		s.ticks++
 		return now
@@ -30,16 +30,11 @@ func (tx *Tx) UniqueNow() int64 {
 	return tx.Wall(s.lastUnique)
 }
 
-// SetDebugClock tells the keyspace whether a test has stopped the clock. While the clock is stopped, UniqueNow
-// starts at Now in each transaction of an Overlay, so that the test reads the time that it has set.
-func (ks *Keyspace) SetDebugClock(stopped bool) { ks.unique.debugClock.Store(stopped) }
-
 // uniqueTimes generates the timestamps for UniqueNow. It works in monotonic decision time (unix ns), so setting the
 // wall clock back does not stall it. It is neither persisted nor replicated.
 type uniqueTimes struct {
-	debugClock atomic.Bool
-	issued     atomic.Int64 // the latest timestamp returned by nextTime
-	clock      atomic.Int64 // latest time of any caller; maxUniqueLead is measured from here, since a caller's own time may be stale
+	issued atomic.Int64 // the latest timestamp returned by nextTime
+	clock  atomic.Int64 // latest time of any caller; maxUniqueLead is measured from here, since a caller's own time may be stale
 }
 
 func (u *uniqueTimes) nextTime(now int64) int64 {

@@ -6,7 +6,6 @@ import (
 	"log"
 	"net/http"
 	"net/http/httptest"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -63,12 +62,11 @@ func Example_middleware() {
 // A test of an application's limits starts a server of its own, and moves that server's clock instead of sleeping.
 func Example_testing() {
 	ctx := context.Background()
-	now := time.Date(2030, time.January, 31, 23, 59, 0, 0, time.UTC)
-	var elapsed atomic.Int64
 	srv, err := embedded.Start(ctx, embedded.Config{
-		Durability:   embedded.DurabilityNone,
-		PoliciesFile: "testdata/policies.yaml", // quota: 2 requests a month
-		Now:          func() time.Time { return now.Add(time.Duration(elapsed.Load())) },
+		Durability:         embedded.DurabilityNone,
+		PoliciesFile:       "testdata/policies.yaml", // quota: 2 requests a month
+		EnableDebugCommand: true,
+		DebugClock:         new(time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC).UnixNano()),
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -79,6 +77,8 @@ func Example_testing() {
 		log.Fatal(err)
 	}
 	defer c.Close()
+	control := redis.NewClient(&redis.Options{Dialer: srv.Dial})
+	defer control.Close()
 
 	refund := httplimit.Refund(func(status int) bool { return status >= 500 })
 	api := httplimit.New(c, "quota", httplimit.Address(), refund)(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -94,7 +94,7 @@ func Example_testing() {
 
 	fmt.Println("refunded:", get("/broken"), c.Flush(ctx))
 	fmt.Println("January:", get("/"), get("/"), get("/"))
-	elapsed.Add(int64(time.Minute))
+	control.Do(ctx, "DEBUG", "CLOCK", "2030-02-01") // or a step, such as "+60s"
 	fmt.Println("February:", get("/"), get("/"), get("/"))
 	srv.Shutdown(ctx)
 	fmt.Println("outage:", get("/"))

@@ -98,17 +98,18 @@ func (s *Server) runDebugClock(c *command.ConnCtx) {
 	}
 	if command.EqualFold(c.Args[2], "REAL") {
 		s.Debug.RunClock()
-		s.setDebugClock(false)
+		s.setDebugClock(false, 0)
 		c.W.OK()
 		return
 	}
-	ns, ok := parseDebugTime(c.Args[2], s.Debug.Now())
+	now := s.Debug.Now()
+	ns, ok := parseDebugTime(c.Args[2], now)
 	if !ok {
 		last := time.Unix(0, limit.MaxTime).UTC().Format(time.DateOnly)
 		c.W.Error(command.ErrInvalid("time", c.Args[2], "+60s, 2030-02-01, 2030-02-01T09:00:00Z, unix nanoseconds or REAL, for a time from 1970 to "+last))
 		return
 	}
-	s.setDebugClock(true)
+	s.setDebugClock(true, ns-now)
 	s.Debug.FreezeClock(ns)
 	c.W.OK()
 }
@@ -140,10 +141,11 @@ func (s *Server) runDebugOutage(c *command.ConnCtx) {
 	}
 }
 
-// setDebugClock tells the keyspace whether the clock is frozen. Set the flag before freezing the clock and clear it
-// after resuming, so that a frozen time in the future never enters the keyspace's sequence of unique timestamps.
-func (s *Server) setDebugClock(stopped bool) {
+// setDebugClock tells the keyspace whether the clock is frozen, and its step in ns. Call it before freezing the clock
+// and after resuming, so that a frozen time in the future never enters the keyspace's sequence of unique timestamps.
+func (s *Server) setDebugClock(stopped bool, step int64) {
 	if s.Asker.State != nil {
 		s.Asker.State.SetDebugClock(stopped)
+		s.Asker.State.NoteDebugStep(step)
 	}
 }

@@ -92,7 +92,7 @@ var Policies = []Scenario{
 		{0, "LIMIT quota k", "[1 20 12 0 86400000 ok]"}, // what was used still counts
 		{0, "OVERRIDE DEL quota k", "1"},
 		{15 * time.Hour, "LIMIT quota k 10", "[1 10 0 0 86400000 ok]"},
-		{0, "REFUND quota:k 7 AGE 1h", "[1 10 0 0 86400000]"}, // they were taken yesterday
+		{0, "REFUND quota:k 7 AGE 15h", "[1 10 0 0 86400000]"}, // they were taken yesterday
 		{0, "POLICY SET quota calendar-window 10 day TZ tokyo", "-ERR invalid time zone 'tokyo': want Asia/Tokyo"},
 		{0, "POLICY SET quota calendar-window 10 1d", "-ERR invalid period '1d': want day, week, month, year or lifetime"},
 	}},
