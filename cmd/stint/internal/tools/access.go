@@ -47,15 +47,22 @@ type endpoint struct {
 
 func (e *endpoint) String() string { return e.Addr[0] }
 
-// endpointAt returns the endpoint for addr. flag names the option that gave the address, for error messages.
-func (a *Access) endpointAt(p *cli.Process, flag, addr string) (*endpoint, error) {
+// endpointAt returns the endpoint for addrs. flag names the option that gave them, for error messages.
+func (a *Access) endpointAt(p *cli.Process, flag string, addrs ...string) (*endpoint, error) {
+	if len(addrs) == 0 {
+		return nil, cli.Invalid(flag, "an address is needed")
+	}
 	e := &endpoint{Remote: Remote{
-		Addr: []string{addr}, User: a.User, RequirepassFile: a.PasswordFile, Cacert: a.Cacert, Cert: a.Cert, Key: a.Key, Sni: a.Sni,
+		Addr: addrs, User: a.User, RequirepassFile: a.PasswordFile, Cacert: a.Cacert, Cert: a.Cert, Key: a.Key, Sni: a.Sni,
 		Timeout: 10 * time.Second, dial: p.Dial, hint: "give --" + flag + " the address of a running server, or --dir the directory of a stopped one",
 	}}
+	if e.Cert == "" { // STINT_KEY may be meant for something else
+		e.Key = ""
+	}
 	if err := e.expandURLIntoOptions(); err != nil {
 		return nil, cli.Invalid(flag, err.Error())
 	}
+	e.Addr = extendTLSToList(e.Addr)
 	if err := transport.CheckAddr(e.Addr[0]); err != nil {
 		return nil, cli.Invalid(flag, err.Error())
 	}
@@ -75,7 +82,7 @@ func (a *Access) configuredEndpoint(p *cli.Process, flag string) (*endpoint, err
 	if err := a.command.Inherit(p, &own); err != nil || len(own.Addr) == 0 {
 		return nil, err
 	}
-	e, err := a.endpointAt(p, flag, own.Addr[0])
+	e, err := a.endpointAt(p, flag, own.Addr...)
 	if err != nil {
 		return nil, errors.New("the address from STINT_ADDR or --config is not valid as " + err.Error())
 	}

@@ -87,7 +87,7 @@ func (r *Remote) selectAddress(stderr io.Writer, probe func(node *Remote) error)
 		*r = node
 		return len(failures) > 0, err
 	}
-	return true, errors.New("no address responds: " + strings.Join(failures, ", "))
+	return true, errors.New("no address can be used: " + strings.Join(failures, ", "))
 }
 
 // describeFailure names the address and why it gave no reply. It omits the advice to start a server, which is wrong

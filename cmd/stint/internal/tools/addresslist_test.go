@@ -86,10 +86,23 @@ func TestCommandsUseTheFirstAddressThatResponds(t *testing.T) {
 	}
 }
 
+func TestImportAndShardsSkipAnAddressThatIsDown(t *testing.T) {
+	d, source := newDesk(t), newDesk(t, "SET k 1")
+	dead := testnet.Addr(t)
+	for line, want := range map[string]string{"import redis://" + source.addr: "1 copied", "shards list": "shard"} {
+		out := d.runAttended(strings.Replace(line, " ", " --addr "+dead+","+d.addr+" ", 1), "")
+		_, rest, skipped := strings.Cut(out, "stint: skipped "+dead+" (no server listens)")
+		if !skipped || !strings.Contains(rest, want) {
+			t.Errorf("%s: %s", line, out)
+		}
+	}
+	d.want("call EXISTS k", "1\nexit 0")
+}
+
 func TestOtherCommandsUseOnlyTheFirstAddress(t *testing.T) {
 	d := newDesk(t)
 	dead := testnet.Addr(t)
-	for _, line := range []string{"call PING", "shards list", "import redis://" + d.addr, "status --alive"} {
+	for _, line := range []string{"call PING", "status --alive"} {
 		out := d.runAttended(strings.Replace(line, " ", " --addr "+dead+","+d.addr+" ", 1), "")
 		if !strings.Contains(out, "no server listens at "+dead) || strings.Contains(out, "skipped") {
 			t.Errorf("%s: %s", line, out)
@@ -118,7 +131,7 @@ func TestStatusReportsTheNextNodeAndStillExitsWith2(t *testing.T) {
 
 func TestTheErrorNamesEveryAddressIfNoneResponds(t *testing.T) {
 	run := newDesk(t).runOnList("dead:1,frozen:1,redis://:s3cret@host/x", "why k")
-	const want = "stint: no address responds: dead:1 (no server listens), frozen:1 (no reply within 20s), address 3 ("
+	const want = "stint: no address can be used: dead:1 (no server listens), frozen:1 (no reply within 20s), address 3 ("
 	if run.code != whyUnknown || !strings.HasPrefix(run.stderr, want) || strings.Contains(run.stderr, "s3cret") {
 		t.Errorf("%+v", run)
 	}

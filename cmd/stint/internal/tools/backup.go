@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
@@ -17,10 +18,10 @@ import (
 // backupCommand is `stint backup FILE`. The backup of a server without Raft is a state file. With Raft it is a
 // stream in the snapshot format. With shards it is a container with one such stream per shard.
 type backupCommand struct {
-	File string  `arg:"" stdin:"" help:"File to write, which must not exist yet; - for the standard output; or with --keep a directory." example:"./backup.db"`
-	Dir  string  `help:"Directory of the stopped server." default:"./stint-data" placeholder:"DIR"`
-	From *string `help:"Copy from a running server or cluster at this address: host:port, tls:host:port or unix:/path. --dir is ignored." placeholder:"ADDR"`
-	Keep *int    `help:"FILE is a directory: write stint-<UTC time>.backup there, and once it is verified, delete all but the newest N such files." placeholder:"N"`
+	File string   `arg:"" stdin:"" help:"File to write, which must not exist yet; - for the standard output; or with --keep a directory." example:"./backup.db"`
+	Dir  string   `help:"Directory of the stopped server." default:"./stint-data" placeholder:"DIR"`
+	From []string `help:"Copy from a running server or cluster at this address: host:port, tls:host:port or unix:/path. Of a list, the first that can make the backup is used. --dir is ignored." placeholder:"ADDR,…"`
+	Keep *int     `help:"FILE is a directory: write stint-<UTC time>.backup there, and once it is verified, delete all but the newest N such files." placeholder:"N"`
 
 	Access
 	Config string `help:"YAML file of the server, to read --dir, its address and its password from." placeholder:"FILE"`
@@ -123,11 +124,11 @@ func printJournalWarning(w io.Writer, info persist.BackupInfo) (err error) {
 // any server at the address must be a different one.
 func (c *backupCommand) backUpToFile(p *cli.Process, dest string) (backupResult, error) {
 	if c.From != nil {
-		server, err := c.endpointAt(p, "from", *c.From)
+		server, err := c.endpointAt(p, "from", c.From...)
 		if err != nil {
 			return backupResult{}, err
 		}
-		return downloadBackup(server, dest)
+		return downloadBackup(server, dest, p.Stderr)
 	}
 	if c.command.Typed("dir") != nil {
 		return backUpStoppedServer(c.Dir, dest)
@@ -141,7 +142,7 @@ func (c *backupCommand) backUpToFile(p *cli.Process, dest string) (backupResult,
 	case err != nil:
 		return backupResult{}, err
 	case server != nil:
-		return downloadBackup(server, dest)
+		return downloadBackup(server, dest, p.Stderr)
 	}
 	return backUpStoppedServer(c.Dir, dest)
 }
@@ -159,12 +160,41 @@ func backUpStoppedServer(dir, dest string) (backupResult, error) {
 	return backupResult{info.Source, fmt.Sprintf("%d bytes, %d changes, last flush %s", info.Bytes, info.Changes, info.Saved.UTC().Format(time.RFC3339)), info}, err
 }
 
+// beginBackup asks the addresses in turn for a backup, and leaves e with the one that has begun it. It also skips a
+// node that responds but has no backup to give, such as one that is cut off from its leader. A rejected login ends
+// the search, because the other nodes have the same users.
+func (e *endpoint) beginBackup(stderr io.Writer) (q *respClient, err error) {
+	if len(e.Addr) == 1 {
+		return e.connectAndSend(wholeStateTimeout, "RAFT", "BACKUP")
+	}
+	if e.User != "" { // the PING logs in too
+		if err := e.inheritPassword(); err != nil {
+			return nil, err
+		}
+	}
+	_, err = e.selectAddress(stderr, func(remote *Remote) error {
+		pinged, err := remote.connectAndPing() // without it, a frozen node would take all of wholeStateTimeout
+		if err != nil {
+			return err
+		}
+		_ = pinged.nc.Close()
+		node := endpoint{Remote: *remote, inherit: e.inherit}
+		q, err = node.connectAndSend(wholeStateTimeout, "RAFT", "BACKUP")
+		reply, replied := errors.AsType[replyError](err)
+		if replied && !slices.Contains([]string{"NOAUTH", "WRONGPASS", "NOPERM"}, errorCode(reply)) {
+			return errors.New(string(reply)) // selectAddress would stop at a replyError
+		}
+		return err
+	})
+	return q, err
+}
+
 // downloadBackup copies the state of a running server or cluster.
-func downloadBackup(server *endpoint, dest string) (none backupResult, err error) {
+func downloadBackup(server *endpoint, dest string, stderr io.Writer) (none backupResult, err error) {
 	if _, err := os.Lstat(dest); err == nil {
 		return none, fileExistsError(dest)
 	}
-	q, err := server.connectAndSend(wholeStateTimeout, "RAFT", "BACKUP")
+	q, err := server.beginBackup(stderr)
 	if replyErr := replyError(""); errors.As(err, &replyErr) {
 		return none, fmt.Errorf("the server at %s rejected the backup request: %s", server, replyErr.withAdvice())
 	} else if err != nil {

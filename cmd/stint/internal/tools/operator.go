@@ -23,8 +23,6 @@ type Operator struct {
 	JSON bool `name:"json" help:"Write one JSON object. Times are unix milliseconds."`
 
 	Remote
-
-	firstAddrOnly bool // the command acts on the server that was named first, even if another would respond
 }
 
 // operation holds the connection and the output of one run of an operator command.
@@ -83,9 +81,6 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 			}
 		}
 		o.dial = p.Dial
-		if o.firstAddrOnly {
-			o.Addr = o.Addr[:1]
-		}
 		q, err := o.connectToResponding(p.Stderr)
 		if err == nil {
 			defer q.nc.Close()

@@ -31,7 +31,7 @@ var (
 // Remote holds the options for connecting to a running server. They are named like the server's options, so that a
 // command finds the server through the same environment or config file.
 type Remote struct {
-	Addr            []string `help:"Address of the server: host:port, tls:host:port, unix:/path, or a redis:// or rediss:// URL. Of a list, call, import, recover and shards use the first, and other commands the first that responds." default:"127.0.0.1:6390" placeholder:"ADDR" target:""`
+	Addr            []string `help:"Address of the server: host:port, tls:host:port, unix:/path, or a redis:// or rediss:// URL. Of a list, call and recover use the first, and other commands the first that responds." default:"127.0.0.1:6390" placeholder:"ADDR" target:""`
 	DB              int      `name:"db" help:"Database of the keys, as in SELECT." default:"0" placeholder:"N" target:""`
 	User            string   `help:"User of the server's --aclfile. Default: default." placeholder:"NAME" target:""`
 	RequirepassFile string   `aliases:"password-file" help:"File whose first line is the password. Also --password-file." placeholder:"FILE"`

@@ -43,8 +43,6 @@ func Commands(program *cli.Program) []*cli.Command {
 			return cli.ExitOK, nil
 		}
 	}
-	shards.firstAddrOnly = true
-	imports.firstAddrOnly = true
 	status.command = cli.New("status", "Check a running server; the exit code is for scripts.", &status, status.run)
 	call.command = cli.New("call", "Send a command and show the reply.", &call, call.run)
 	backup.command = cli.New("backup", "Copy the state of a server to FILE and verify the copy.", &backup, tool(backup.run))
