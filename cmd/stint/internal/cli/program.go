@@ -137,7 +137,7 @@ func (g *Program) Run(p *Process) int {
 	}
 	if len(c.Options) > 0 {
 		if err := g.Ready(); err != nil {
-			return p.Fail(ExitFailure, err)
+			return p.Fail(c.failureCode(ExitFailure), err)
 		}
 	}
 	if err := c.resolveOptions(p); err != nil {
@@ -145,7 +145,15 @@ func (g *Program) Run(p *Process) int {
 	}
 	code, err := c.run(p)
 	if err != nil {
-		return p.Fail(code, c.Explain(err))
+		return p.Fail(c.failureCode(code), c.Explain(err))
 	}
 	return code
+}
+
+// failureCode returns the exit code for a failure that usually has the given one.
+func (c *Command) failureCode(usual int) int {
+	if fields, ok := c.fields.(interface{ FailureCode(usual int) int }); ok {
+		return fields.FailureCode(usual)
+	}
+	return usual
 }

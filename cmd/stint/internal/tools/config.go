@@ -14,12 +14,20 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
+// Exit codes of `stint config diff --exit-code`, which are those of diff(1).
+const (
+	diffSame    = 0
+	diffDiffers = 1
+	diffFailed  = 2
+)
+
 // configCommand is `stint config ACTION`.
 type configCommand struct {
 	Action string   `arg:"" example:"history" help:"show, diff, history or rollback."`
 	Args   []string `arg:"" optional:"" stdin:"" name:"[n|file…]" help:"For show and rollback, a revision. For diff, one or two revisions, or files."`
 
-	Kind string `help:"With show: only the text of this document, as stint apply takes it: policies, rules or envoy-rules." placeholder:"KIND"`
+	Kind     string `help:"With show: only the text of this document, as stint apply takes it: policies, rules or envoy-rules." placeholder:"KIND"`
+	ExitCode bool   `help:"With diff: exit with 1 if there is a difference, and with 2 on a failure."`
 	Changing
 	Operator
 
@@ -34,6 +42,7 @@ func (*configCommand) Help() string {
 		"and takes --dry-run, --yes, --if-revision and --author as stint apply does. After a rollback, another one needs a revision's number." + `
 
 Exit code 0: done. 1: not done. 2: the options are wrong.
+With diff --exit-code, 0: no difference. 1: a difference. 2: any failure.
 
 Examples:
   stint config history                 the revisions that are kept
@@ -75,10 +84,29 @@ func (c *configCommand) Validate() error {
 		return cli.Invalid("kind", "only valid with stint config show")
 	case c.Kind != "" && checkKind("kind", c.Kind) != nil:
 		return checkKind("kind", c.Kind)
+	case c.command.Typed("exit-code") != nil && c.Action != "diff":
+		return cli.Invalid("exit-code", "only valid with stint config diff")
 	case c.IfRevision != nil && c.Action != "rollback":
 		return cli.Invalid("if-revision", "only valid with stint config rollback")
 	}
 	return c.Remote.Validate()
+}
+
+// FailureCode keeps a failure from looking like a difference. It may be called before the options are decoded.
+func (c *configCommand) FailureCode(usual int) int {
+	undecoded := c.Action == "" && c.command.Given("exit-code")
+	if undecoded || (c.ExitCode && c.Action == "diff") {
+		return diffFailed
+	}
+	return usual
+}
+
+// exitCodeOf returns the exit code of a diff.
+func (c *configCommand) exitCodeOf(d *render.Comparison) int {
+	if c.ExitCode && len(d.Changed) > 0 {
+		return diffDiffers
+	}
+	return diffSame
 }
 
 func (c *configCommand) readFiles(stdin io.Reader) error {
@@ -94,9 +122,9 @@ func (c *configCommand) run(o *operation) (int, error) {
 	case c.Action == "rollback":
 		return cli.ExitOK, c.previewAndCommit(o, &c.Remote, append([]string{"ROLLBACK"}, c.Args...), &c.documents)
 	case c.paths != nil:
-		return cli.ExitOK, c.diffFiles(o)
+		return c.diffFiles(o)
 	}
-	return cli.ExitOK, c.diffRevisions(o)
+	return c.diffRevisions(o)
 }
 
 func (c *configCommand) runHistory(o *operation) error {
@@ -154,26 +182,26 @@ func joinYAMLDocuments(files []render.File) string {
 // empty document.
 var beginsDocument = regexp.MustCompile(`^(\s*(#.*)?\n)*(---\s|%)`)
 
-func (c *configCommand) diffRevisions(o *operation) error {
+func (c *configCommand) diffRevisions(o *operation) (int, error) {
 	r, err := o.callRevision(append([]string{"DIFF"}, c.Args...)...)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	f := replyMap(r)
 	d := render.Comparison{From: replyInt(f["from"]), To: replyInt(f["to"]), Changed: replyStrings(f["changed"]), Changes: parseDifferences(f["changes"]), Warnings: []string{}}
-	return o.printJSONOrText(d, func() { o.Diff(&d) })
+	return c.exitCodeOf(&d), o.printJSONOrText(d, func() { o.Diff(&d) })
 }
 
-func (c *configCommand) diffFiles(o *operation) error {
+func (c *configCommand) diffFiles(o *operation) (int, error) {
 	args, err := c.buildApplyArgs(o.stderr)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	plan, err := o.submitRevision(append([]string{"APPLY", "DRYRUN"}, args...), &c.documents)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return o.printJSONOrText(plan.Comparison, func() { o.Plan(plan) })
+	return c.exitCodeOf(&plan.Comparison), o.printJSONOrText(plan.Comparison, func() { o.Plan(plan) })
 }
 
 func parseRevision(f map[string]resp.Reply) render.KeptRevision {
