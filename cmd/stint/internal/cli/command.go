@@ -22,6 +22,7 @@ type Command struct {
 
 // New creates a command. fields points to a struct that declares the options: see Option. If the struct has a
 // Validate method, it is called after parsing. If it has a Help method, the result is added to the command's help.
+// A FailureCode method may replace the exit code of a failure.
 func New(name, help string, fields any, run func(*Process) (code int, err error)) *Command {
 	options, args := collectOptions(reflect.ValueOf(fields).Elem(), "")
 	return &Command{Name: name, Options: sortByGroup(options), help: help, fields: fields, args: args, run: run}
@@ -46,13 +47,16 @@ func (c *Command) Inherit(p *Process, fields any) error {
 }
 
 // Given reports whether the command line, the environment or the config file has set an option.
-func (c *Command) Given(name string) bool { return c.findOption(name).given }
+func (c *Command) Given(name string) bool {
+	o := c.findOption(name)
+	return o != nil && o.isGiven()
+}
 
 // Typed returns command-line arguments that reproduce the option's value. It returns nil if the option was not set
 // on the command line, or is a switch that was set to false.
 func (c *Command) Typed(name string) []string {
 	switch o := c.findOption(name); {
-	case !o.given || o.from != "", o.IsSwitch() && !o.value.Bool():
+	case o == nil, o.source != fromCommandLine, o.IsSwitch() && !o.value.Bool():
 		return nil
 	case o.IsSwitch():
 		return []string{"--" + name}
@@ -112,7 +116,7 @@ func (c *Command) parseCommandLine(line []string) error {
 			i++
 			text = line[i]
 		}
-		o.set(text, "")
+		o.set(text, fromCommandLine, "")
 		o.typed = name
 	}
 	return c.setPositionalArgs(args, line)
@@ -280,15 +284,12 @@ func editDistance(a, b string) int {
 // the --config file. Finally it decodes all values into the fields and validates them.
 func (c *Command) resolveOptions(p *Process) error {
 	for _, o := range c.Options {
-		// An empty variable counts as unset, because container tools can often set a variable to "" but not remove
-		// it.
-		if text, _ := p.Lookup(envName(o.Name)); !o.given && text != "" {
-			o.set(text, "environment variable "+envName(o.Name))
-		}
+		o.applyEnvironment(p)
 	}
 	if err := c.applyConfigFile(); err != nil {
 		return err
 	}
+	c.dropWeakerRivals()
 	for _, o := range slices.Concat(c.Options, c.args) {
 		if err := o.decodeIntoField(); err != nil {
 			return &optionError{o.Name, err.Error()}
@@ -300,13 +301,24 @@ func (c *Command) resolveOptions(p *Process) error {
 	return nil
 }
 
+// dropWeakerRivals unsets each option whose rival comes from a stronger source. Rivals from the same source are left
+// for Validate to reject.
+func (c *Command) dropWeakerRivals() {
+	for _, o := range c.Options {
+		rival := c.findOption(o.Tag.Get("rival"))
+		if rival != nil && o.source < rival.source {
+			o.texts, o.source, o.from = nil, fromDefault, ""
+		}
+	}
+}
+
 // applyConfigFile sets the remaining options from the --config file. The file is read only if it could set one of
 // them. The syntax and keys of the whole file are checked, but the values of options that this command lacks are
 // not decoded.
 func (c *Command) applyConfigFile() error {
 	config, keys := c.findOption("config"), c.program.ConfigKeys()
-	wanted := func(o *Option) bool { return !o.given && o != config && keys[o.Name] }
-	if config == nil || config.hasTag("unread") || !config.given || config.texts[0] == "" || !slices.ContainsFunc(c.Options, wanted) {
+	wanted := func(o *Option) bool { return !o.isGiven() && o != config && keys[o.Name] }
+	if config == nil || config.hasTag("unread") || !config.isGiven() || config.texts[0] == "" || !slices.ContainsFunc(c.Options, wanted) {
 		return nil
 	}
 	path := config.texts[0]
@@ -319,7 +331,7 @@ func (c *Command) applyConfigFile() error {
 		if !there || !wanted(o) {
 			continue
 		}
-		o.texts, o.given, o.from = v.values, true, fmt.Sprintf("%s, line %d", path, v.line)
+		o.texts, o.source, o.from = v.values, fromConfigFile, fmt.Sprintf("%s, line %d", path, v.line)
 		if v.list && !o.isList() {
 			return &optionError{o.Name, "want a single value, not a list"}
 		}

@@ -14,6 +14,19 @@ func envName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
+// applyEnvironment sets the option from the variable of its alias or its name, unless the command line has set it. An
+// empty variable counts as unset, because container tools can often set a variable to "" but not remove it.
+func (o *Option) applyEnvironment(p *Process) {
+	apply := func(name string, source source) {
+		text, _ := p.Lookup(envName(name))
+		if name != "" && text != "" && !o.isGiven() {
+			o.set(text, source, "environment variable "+envName(name))
+		}
+	}
+	apply(o.Tag.Get("aliases"), fromAliasVariable)
+	apply(o.Name, fromVariable)
+}
+
 // Misspelled lists the STINT_ variables that match no option of any subcommand. It omits the variables that
 // Kubernetes injects for a Service named stint.
 func (g *Program) Misspelled(environ []string) []string {

@@ -21,7 +21,8 @@ import (
 //	name                                the option's name, if it differs from the field's
 //	cmd                                 a default that applies only to the command-line program
 //	negated                             the field is true for "no"
-//	aliases                             another name
+//	aliases                             another name, which has a variable too
+//	rival                               another option for the same value; of the two, only the one from the stronger source is used
 //	arg                                 the field is a positional argument
 //	optional                            the argument may be missing
 //	example                             a sample value for the error about a missing argument
@@ -38,11 +39,25 @@ type Option struct {
 	Tag     reflect.StructTag
 	value   reflect.Value
 
-	texts []string // the value as text; a list has several
-	given bool     // the option was set explicitly
-	typed string   // the name or alias on the command line
-	from  string   // the environment variable or config file line that set the option; empty for the command line
+	texts  []string // the value as text; a list has several
+	source source   // where the value comes from
+	typed  string   // the name or alias on the command line
+	from   string   // the environment variable or config file line that set the option; empty for the command line
 }
+
+// source is where an option's value comes from. A later source takes precedence over an earlier one.
+type source int
+
+const (
+	fromDefault source = iota
+	fromConfigFile
+	fromVariable
+	fromAliasVariable // only the tools have aliases, so this is more specific than a variable that the server reads too
+	fromCommandLine
+)
+
+// isGiven reports whether the option was set explicitly.
+func (o *Option) isGiven() bool { return o.source != fromDefault }
 
 // collectOptions returns the options and arguments of a struct.
 func collectOptions(fields reflect.Value, prefix string) (options, args []*Option) {
@@ -109,8 +124,8 @@ func (o *Option) isList() bool { return o.value.Kind() == reflect.Slice }
 
 // set records the option's text from the command line or the environment. For a list, text may hold several
 // comma-separated elements, and repeated calls append.
-func (o *Option) set(text, from string) {
-	if !o.given || !o.isList() {
+func (o *Option) set(text string, source source, from string) {
+	if !o.isGiven() || !o.isList() {
 		o.texts = nil
 	}
 	if o.isList() {
@@ -118,12 +133,12 @@ func (o *Option) set(text, from string) {
 	} else {
 		o.texts = []string{text}
 	}
-	o.given, o.from = true, from
+	o.source, o.from = source, from
 }
 
 // decodeIntoField sets the field. Its error says which values are allowed.
 func (o *Option) decodeIntoField() error {
-	if o.isList() && (o.given || len(o.texts) > 0) {
+	if o.isList() && (o.isGiven() || len(o.texts) > 0) {
 		o.value.Set(reflect.ValueOf(append([]string{}, o.texts...))) // never nil, because a nil slice would select the default
 		return nil
 	}

@@ -35,8 +35,8 @@ func (a *Access) validate() error {
 // serverOptions holds the server's own address and password, as read from the environment or the config file.
 type serverOptions struct {
 	Addr            []string `help:""`
-	RequirepassFile string   `help:""`
-	Requirepass     string   `help:""`
+	RequirepassFile string   `rival:"requirepass" help:""`
+	Requirepass     string   `rival:"requirepass-file" help:""`
 }
 
 // endpoint is a running server to back up or to restore.
@@ -54,7 +54,8 @@ func (a *Access) endpointAt(p *cli.Process, flag string, addrs ...string) (*endp
 	}
 	e := &endpoint{Remote: Remote{
 		Addr: addrs, User: a.User, RequirepassFile: a.PasswordFile, Cacert: a.Cacert, Cert: a.Cert, Key: a.Key, Sni: a.Sni,
-		Timeout: 10 * time.Second, dial: p.Dial, hint: "give --" + flag + " the address of a running server, or --dir the directory of a stopped one",
+		Timeout: 10 * time.Second, command: a.command, addrFlag: flag,
+		dial: p.Dial, hint: "give --" + flag + " the address of a running server, or --dir the directory of a stopped one",
 	}}
 	if e.Cert == "" { // STINT_KEY may be meant for something else
 		e.Key = ""

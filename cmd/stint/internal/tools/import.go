@@ -27,8 +27,8 @@ type importCommand struct {
 
 	EnvoyKeyPrefix string `help:"CACHE_KEY_PREFIX of envoyproxy/ratelimit, whose counters become those of stint's Envoy rules." placeholder:"PREFIX"`
 
-	SourcePasswordFile string `help:"File whose first line is the password of the source." placeholder:"FILE"`
-	SourcePassword     string `help:"Password of the source. Give it as STINT_SOURCE_PASSWORD, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
+	SourcePasswordFile string `rival:"source-password" help:"File whose first line is the password of the source." placeholder:"FILE"`
+	SourcePassword     string `rival:"source-password-file" help:"Password of the source. Give it as STINT_SOURCE_PASSWORD, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
 	SourceCacert       string `help:"PEM file of the CAs that may have signed the source's certificate. Default: those of the system." placeholder:"FILE"`
 	SourceCert         string `help:"PEM file of a certificate to show to the source." placeholder:"FILE"`
 	SourceKey          string `help:"PEM file of the key of --source-cert." placeholder:"FILE"`

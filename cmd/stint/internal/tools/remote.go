@@ -34,8 +34,8 @@ type Remote struct {
 	Addr            []string `help:"Address of the server: host:port, tls:host:port, unix:/path, or a redis:// or rediss:// URL. Of a list, call and recover use the first, and other commands the first that responds." default:"127.0.0.1:6390" placeholder:"ADDR" target:""`
 	DB              int      `name:"db" help:"Database of the keys, as in SELECT." default:"0" placeholder:"N" target:""`
 	User            string   `help:"User of the server's --aclfile. Default: default." placeholder:"NAME" target:""`
-	RequirepassFile string   `aliases:"password-file" help:"File whose first line is the password. Also --password-file." placeholder:"FILE"`
-	Requirepass     string   `help:"Password. Prefer --requirepass-file, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
+	RequirepassFile string   `aliases:"password-file" rival:"requirepass" help:"File whose first line is the password. Also --password-file, whose variable STINT_PASSWORD_FILE wins over the server's own." placeholder:"FILE"`
+	Requirepass     string   `rival:"requirepass-file" help:"Password. Prefer --requirepass-file, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
 
 	Cacert   string `help:"PEM file of the CAs that may have signed the server's certificate. Default: those of the system." placeholder:"FILE"`
 	Cert     string `help:"PEM file of a certificate to show to the server, if it has --tls-ca." placeholder:"FILE"`
@@ -46,7 +46,8 @@ type Remote struct {
 	Timeout time.Duration `help:"How long to wait for a reply." default:"3s" placeholder:"DURATION"`
 	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE" target:""`
 
-	command *cli.Command // the subcommand that parses these options; nil if they are set directly
+	command  *cli.Command // the subcommand that parses these options; nil if they are set directly
+	addrFlag string       // the option that gives Addr, if it is not --addr
 
 	dial func(ctx context.Context, network, addr string) (net.Conn, error) // see cli.Process.Dial
 	hint string                                                            // if set, replaces the default advice in the "no server listens" error

@@ -14,7 +14,7 @@ var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/d
 	"percent-encode special characters of the password, such as , / ? # and %")
 
 // expandURLIntoOptions splits a URL in the first address into the address, user, password and database options.
-// Explicit options take precedence over the URL. Its login and database apply to the other addresses too.
+// Explicit options take precedence over the URL, except as in dropUntypedLogin. Its login and database apply to the other addresses too.
 func (r *Remote) expandURLIntoOptions() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
@@ -41,6 +41,9 @@ func (r *Remote) expandURLIntoOptions() error {
 	if !both { // as in redis-cli, a single word before the @ is the password
 		user, password = "", user
 	}
+	if password != "" {
+		r.dropUntypedLogin(user != "")
+	}
 	r.User = cmp.Or(r.User, user)
 	explicitDB := r.DB != 0 || (r.command != nil && r.command.Given("db"))
 	if !explicitDB {
@@ -50,6 +53,21 @@ func (r *Remote) expandURLIntoOptions() error {
 		r.Requirepass = cmp.Or(r.Requirepass, password)
 	}
 	return nil
+}
+
+// dropUntypedLogin lets the login in a URL on the command line win over variables and the config file, as any flag
+// does.
+func (r *Remote) dropUntypedLogin(urlHasUser bool) {
+	typed := func(flag string) bool { return r.command != nil && r.command.Typed(flag) != nil }
+	if !typed(cmp.Or(r.addrFlag, "addr")) {
+		return
+	}
+	if urlHasUser && !typed("user") {
+		r.User = ""
+	}
+	if !typed("password-file") && !typed("requirepass") {
+		r.Requirepass, r.RequirepassFile = "", ""
+	}
 }
 
 // withoutPassword returns a comma-separated list of addresses as it may be shown, and whether it had a password.
