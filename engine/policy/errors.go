@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // ErrDamaged means that an encoded policy is corrupt. All errors from Decode wrap it.
@@ -62,11 +63,13 @@ const (
 )
 
 // Quote puts client input in single quotes for an error or log message. The input is escaped, so that it cannot
-// break the line or pass for other text. Output beyond 64 bytes is truncated and marked with "...".
+// break the line or pass for other text: printable characters stay, and all other bytes become \xNN. Output beyond
+// 64 bytes is truncated and marked with "...".
 func Quote(arg []byte) string {
 	b := []byte{'\''}
-	for _, c := range arg {
-		esc := string(rune(c))
+	for len(arg) > 0 {
+		c, size := utf8.DecodeRune(arg)
+		esc := string(arg[:size])
 		switch {
 		case c == '\'' || c == '\\':
 			esc = `\` + esc
@@ -76,9 +79,11 @@ func Quote(arg []byte) string {
 			esc = `\n`
 		case c == '\t':
 			esc = `\t`
-		case c < ' ' || c > '~':
-			esc = `\x` + strconv.FormatUint(0x100|uint64(c), 16)[1:]
+		case !strconv.IsPrint(c), c == utf8.RuneError:
+			size = 1 // the character's other bytes are invalid on their own, so they are escaped next
+			esc = `\x` + strconv.FormatUint(0x100|uint64(arg[0]), 16)[1:]
 		}
+		arg = arg[size:]
 		if len(b)-1+len(esc) > maxShown {
 			return string(b) + "'..."
 		}

@@ -70,7 +70,7 @@ func TestParseErrors(t *testing.T) {
 		{"", "token-bucket 1 1", -1, "invalid policy name '': want 1 to 64 characters of A-Z a-z 0-9 _ . -"},
 		{"a:b", "token-bucket 1 1", -1, "invalid policy name 'a:b': want 1 to 64 characters of A-Z a-z 0-9 _ . -"},
 		{"a b", "token-bucket 1 1", -1, "invalid policy name 'a b': want 1 to 64 characters of A-Z a-z 0-9 _ . -"},
-		{"é", "token-bucket 1 1", -1, `invalid policy name '\xc3\xa9': want 1 to 64 characters of A-Z a-z 0-9 _ . -`},
+		{"é", "token-bucket 1 1", -1, `invalid policy name 'é': want 1 to 64 characters of A-Z a-z 0-9 _ . -`},
 		{strings.Repeat("a", 65), "token-bucket 1 1", -1, "invalid policy name '" + strings.Repeat("a", 64) + "'...: want 1 to 64 characters of A-Z a-z 0-9 _ . -"},
 		{"Id", "token-bucket 1 1", -1, "invalid policy name 'Id': want a name other than ID and the algorithms"},
 		{"Sliding-Log", "token-bucket 1 1", -1, "invalid policy name 'Sliding-Log': want a name other than ID and the algorithms"},
