@@ -132,6 +132,10 @@ func ParseBool(text string) (bool, error) {
 // other data unchanged.
 func DecodeText(data []byte) []byte { return input.Text(data) }
 
+// FindFence returns the first line of an invalid text that is a Markdown code fence, and a description for the error.
+// It returns 0 and "" if there is none.
+func FindFence(text []byte) (line int, problem string) { return input.FindFence(text) }
+
 // formatSeconds writes a duration that ParseDuration can read: if possible in plain seconds, for tools that
 // expect a number.
 func formatSeconds(d time.Duration) string {

@@ -38,8 +38,12 @@ func (r Raft) Members() ([]string, error) {
 	case len(data) > maxMembersFile:
 		return nil, optionErrorf("members", "%s is larger than 1 MiB: is it the right file?", r.MembersFile)
 	}
-	addrs, err := cluster.ParseMembers(input.Text(data))
+	text := input.Text(data)
+	addrs, err := cluster.ParseMembers(text)
 	if err != nil {
+		if line, fence := input.FindFence(text); line > 0 {
+			return nil, optionErrorf("members", "%s: line %d: %s", r.MembersFile, line, fence)
+		}
 		return nil, optionErrorf("members", "%s: %v", r.MembersFile, err)
 	}
 	return addrs, nil

@@ -140,15 +140,8 @@ func (f *fileParser) decodeDocuments(data []byte) (all []*yaml.Node, ok bool) {
 			return all, true
 		}
 		if err != nil {
-			at, problem := text.locateParseError(err)
-			if place, cause := findInvalidChar(text.data, at.Line); cause != "" {
-				f.errorAt(place, "%s", cause)
-			} else {
-				if before, _, found := bytes.Cut(text.data, []byte("\u00a0")); found { // no-break spaces are common in text pasted from a web page
-					problem += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
-				}
-				f.errorAt(at, "not YAML: %s", problem)
-			}
+			at, problem := text.explainParseError(err)
+			f.errorAt(at, "%s", problem)
 			return nil, false
 		}
 		f.addToDigest(n)
@@ -181,6 +174,21 @@ func (l *lineReader) Read(p []byte) (int, error) {
 	n := copy(p, l.data[l.read:min(l.read+len(line)+1, len(l.data))])
 	l.read += n
 	return n, nil
+}
+
+// explainParseError returns the position and the likeliest cause of a YAML syntax error.
+func (l *lineReader) explainParseError(err error) (at *yaml.Node, problem string) {
+	if line, fence := input.FindFence(l.data); line > 0 {
+		return &yaml.Node{Line: line, Column: 1}, fence
+	}
+	at, problem = l.locateParseError(err)
+	if place, cause := findInvalidChar(l.data, at.Line); cause != "" {
+		return place, cause
+	}
+	if before, _, found := bytes.Cut(l.data, []byte("\u00a0")); found { // no-break spaces are common in text pasted from a web page
+		problem += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
+	}
+	return at, "not YAML: " + problem
 }
 
 // unquoted finds an unquoted pattern that YAML would parse as an alias or a collection.

@@ -31,7 +31,8 @@ func (us *Users) parseFile(data []byte) (map[string]*User, error) {
 	budget := memlimit.Budget{Room: memlimit.Serving}
 	defer budget.Close()
 	users, lines, n := map[string]*User{}, map[string]int{}, 0
-	for line := range strings.SplitSeq(lineEnds.Replace(string(input.Text(data))), "\n") {
+	text := lineEnds.Replace(string(input.Text(data)))
+	for line := range strings.SplitSeq(text, "\n") {
 		n++
 		line = strings.Trim(line, " \t")
 		if line == "" || line[0] == '#' {
@@ -42,6 +43,9 @@ func (us *Users) parseFile(data []byte) (map[string]*User, error) {
 		}
 		u, err := us.parseLine(line)
 		if err != nil {
+			if at, fence := input.FindFence([]byte(text)); at > 0 {
+				return nil, fmt.Errorf("%d: %s", at, fence)
+			}
 			return nil, fmt.Errorf("%d: %w", n, err)
 		}
 		if first := lines[u.Name]; first != 0 {

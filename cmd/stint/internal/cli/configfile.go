@@ -30,12 +30,24 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 	}
 	values, err := parseConfig(data, known)
 	if err != nil {
-		if advice := Foreign(data); advice != "" && !setsKnownOption(data, known) {
-			err = fmt.Errorf("%w; this looks like %s", err, advice)
-		}
-		return nil, &optionError{"config", fmt.Sprintf("%s: %v", path, err)}
+		return nil, &optionError{"config", fmt.Sprintf("%s: %s", path, explainConfigError(err, data, known))}
 	}
 	return values, nil
+}
+
+// explainConfigError adds the likeliest cause to an error of parseConfig.
+func explainConfigError(err error, data []byte, known map[string]bool) string {
+	text := server.DecodeText(data)
+	if line, fence := server.FindFence(text); line > 0 {
+		return fmt.Sprintf("line %d: %s", line, fence)
+	}
+	if advice := Foreign(data); advice != "" && !setsKnownOption(data, known) {
+		return fmt.Sprintf("%v; this looks like %s", err, advice)
+	}
+	if before, _, found := bytes.Cut(text, []byte("\u00a0")); found { // a no-break space, typically pasted from a web page
+		return fmt.Sprintf("%v; line %d has a no-break space (U+00A0): want a plain space", err, 1+bytes.Count(before, []byte("\n")))
+	}
+	return err.Error()
 }
 
 // setsKnownOption reports whether any line sets a known option. If so, the file is a stint config file, even if
@@ -58,7 +70,7 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil // empty, or comments only
 	} else if err != nil {
-		return nil, yamlSyntaxError(err, data)
+		return nil, yamlSyntaxError(err)
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, errors.New("want one YAML document, but the file has several")
@@ -105,13 +117,10 @@ func suggestConfigKey(key string, known map[string]bool) string {
 
 // yamlSyntaxError rewords an error of the YAML parser. It replaces the "unknown anchor" message, which quotes the
 // value and could reveal a password that begins with *.
-func yamlSyntaxError(err error, data []byte) error {
+func yamlSyntaxError(err error) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.HasPrefix(text, "unknown anchor ") {
 		text = "a value begins with *, which YAML reads as a reference to an unknown anchor: put the value into quotes"
-	}
-	if before, _, found := bytes.Cut(data, []byte("\u00a0")); found { // a no-break space, typically pasted from a web page
-		text += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
 	}
 	return errors.New("not YAML: " + text)
 }
