@@ -4,7 +4,7 @@ import { Backlog, type Unsettled } from "./calls/backlog.js";
 import { BlockCache } from "./calls/blocks.js";
 import { cancelCheck, releaseLocalLeases, withdrawOnAbort } from "./calls/cancel.js";
 import { ModeLearner } from "./calls/learner.js";
-import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./calls/plans.js";
+import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, makeReset, type OverrideOptions, sendChange } from "./calls/plans.js";
 import { type MakeCheck, PolicyCache } from "./calls/policies.js";
 import { PollBudget } from "./calls/polling.js";
 import { Refunds } from "./calls/refunds.js";
@@ -44,7 +44,7 @@ export interface LimiterOptions {
   onUnsettled?: (unsettled: Unsettled) => unknown;
   /** How many settlements, cancellations and refunds can wait for the end of an outage. By default 10,000. */
   maxUnsettled?: number;
-  /** How long `close` and a graceful exit wait for queued settlements, cancellations and refunds. By default 10,000. */
+  /** How long `flush`, `close` and a graceful exit wait for queued settlements, cancellations and refunds. By default 10,000. */
   flushTimeoutMs?: number;
 }
 
@@ -137,7 +137,10 @@ export class Limiter {
     this.#grants = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
     this.#learner = new ModeLearner(endpoints, this.#policies, this.#makeCheck);
-    this.#transport.onReconnect = () => this.#learner.refreshSoon();
+    this.#transport.onReconnect = () => {
+      this.#learner.refreshSoon();
+      this.#backlog.retryIfFlushing();
+    };
     const queueParts = { transport: this.#transport, budget: new PollBudget(), blocks: this.#blocks };
     this.#waiters = new Waiters(queueParts, this.#backlog, this.#makeCheck);
     this.#slotWaiters = new SlotWaiters(queueParts, this.#backlog);
@@ -340,10 +343,24 @@ export class Limiter {
     this.#blocks.forgetBlock(policy, key);
   }
 
+  /** Forgets the usage and the ban of a key. Its blocks, overrides and leases stay. Throws InvalidRequest for a billed quota. */
+  async reset(policy: string, key: string): Promise<void> {
+    await this.#sendChange(makeReset(policy, key));
+    this.#blocks.forgetBan(policy, key);
+  }
+
   /** Returns the overrides and blocks of a key, beginning with the one that applies. */
   async overrides(policy: string, key: string): Promise<Override[]> {
     this.#throwIfClosed();
     return parseOverrides(await this.#transport.send(makeOverrideGet(policy, key)));
+  }
+
+  /**
+   * Waits for the refunds, cancellations and settlements that are queued, including the refund of a response that has just been
+   * sent. Throws Unavailable after `flushTimeoutMs`, and they stay queued. The limiter and its open streams stay usable.
+   */
+  flush(): Promise<void> {
+    return this.#backlog.flushPending();
   }
 
   /**

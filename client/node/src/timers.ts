@@ -42,6 +42,11 @@ export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise
   });
 }
 
+/** Resolves in a later turn of the event loop, and so after all microtasks. */
+export function nextTurn(): Promise<void> {
+  return new Promise((resolve) => clock.setImmediate(resolve));
+}
+
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   for (; ms > 0; ms -= MAX_TIMER_MS) {
     const { promise: woken, resolve: wake } = Promise.withResolvers<void>();

@@ -3,6 +3,7 @@ import type { Transport } from "../connection/transport.js";
 import { type StintError, Unavailable } from "../errors.js";
 import { type Log, LOG_INTERVAL_MS } from "../log.js";
 import { stripTier } from "../names.js";
+import { nextTurn } from "../timers.js";
 import { unwatchExit, watchExit } from "./exit.js";
 import { LossNotice, needsLossNotice } from "./notice.js";
 import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
@@ -74,8 +75,10 @@ export class Backlog {
   /** One function for each running flush, which returns whether that flush is over. */
   readonly #flushes = new Set<() => boolean>();
   #poll?: Timer;
-  /** The pending promises of onUnsettled and `delayFlushes`. */
+  /** The pending promises of onUnsettled. */
   #callbacks = 0;
+  /** The pending promises of `delayFlushes`. */
+  readonly #work = new Set<Promise<unknown>>();
 
   constructor(transport: Transport, log: Log, options: BacklogOptions) {
     this.#transport = transport;
@@ -111,28 +114,57 @@ export class Backlog {
     // End one interval early, because a poll can be that late.
     const end = clock.readMonotonic() + flushTimeoutMs - POLL_MS;
     const giveUpAt = end - (onUnsettled ? flushTimeoutMs * CALLBACK_SHARE : 0);
-    return new Promise((resolve) => {
-      const isOver = () => {
-        const now = clock.readMonotonic();
-        if (now >= giveUpAt) this.abandon();
-        const busy = this.#queue.length > 0 || this.#inFlight.size > 0 || this.#callbacks > 0 || this.#transport.hasCallers;
-        if (busy && now < end) return false;
-        resolve();
-        return true;
-      };
-      if (isOver()) return;
-      this.#flushes.add(isOver);
-      this.#startPolling();
-      clock.clearTimer(this.#pause);
-      this.#pause = undefined;
-      this.#scheduleRetries(0);
+    return this.#flushUntil(() => {
+      const now = clock.readMonotonic();
+      if (now >= giveUpAt) this.abandon();
+      const hasSettlements = this.#queue.length > 0 || this.#inFlight.size > 0;
+      const busy = hasSettlements || this.#callbacks > 0 || this.#work.size > 0 || this.#transport.hasCallers;
+      return !busy || now >= end;
     });
+  }
+
+  /**
+   * Waits for the settlements that are pending now, and for those that pending work adds. Unlike `flush`, it ignores later ones and
+   * gives up nothing: it throws Unavailable at the timeout.
+   */
+  async flushPending(timeoutMs = this.#options.flushTimeoutMs): Promise<void> {
+    let isLate = false;
+    const timer = clock.setTimeout(() => {
+      isLate = true;
+      this.#endFlushes();
+    }, timeoutMs);
+    await nextTurn(); // a response that has just ended releases its lease a few ticks later
+    const work = new Set(this.#work);
+    await this.#flushUntil(() => isLate || work.isDisjointFrom(this.#work));
+    const pending = [...this.#inFlight.keys(), ...this.#queue];
+    await this.#flushUntil(() => {
+      while (pending.at(-1)?.outcome) pending.pop();
+      return isLate || pending.length === 0;
+    });
+    clock.clearTimer(timer);
+    const left = pending.filter(({ outcome }) => !outcome);
+    if (left.length > 0) {
+      const cause = left[0]!.error ?? left[0]!.call?.error;
+      throw new Unavailable(`the flush has timed out after ${timeoutMs} ms, and final costs stay queued (${left.length}): ${cause?.message ?? "no node has replied"}`);
+    }
+    if (!work.isDisjointFrom(this.#work)) throw new Unavailable(`the flush has timed out after ${timeoutMs} ms: the middleware's function refund has not returned`);
   }
 
   /** Makes flushes wait for a promise, which must not reject. */
   delayFlushes(work: Promise<unknown>): void {
-    this.#callbacks++;
-    void work.then(() => this.#callbacks--);
+    this.#work.add(work);
+    void work.then(() => {
+      this.#work.delete(work);
+      this.#endFlushesSoon();
+    });
+  }
+
+  /** Ends the backoff if a flush is waiting. */
+  retryIfFlushing(): void {
+    if (this.#flushes.size === 0) return;
+    clock.clearTimer(this.#pause);
+    this.#pause = undefined;
+    this.#scheduleRetries(0);
   }
 
   /** Gives up all pending settlements, with the reason "closed". */
@@ -140,6 +172,22 @@ export class Backlog {
     const all = [...this.#inFlight.keys(), ...this.#queue.toReversed()];
     for (const settlement of all) this.#finish(settlement, "closed");
     if (all.length > 0) this.#transport.disconnect(); // a dial would keep the process alive
+  }
+
+  /** Keeps the process alive and retries eagerly until a condition holds. */
+  #flushUntil(condition: () => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      const isOver = () => {
+        if (!condition()) return false;
+        resolve();
+        return true;
+      };
+      if (isOver()) return;
+      this.#flushes.add(isOver);
+      this.#startPolling();
+      this.#transport.skipBackoff();
+      this.retryIfFlushing();
+    });
   }
 
   async #trySettle(settlement: Settlement): Promise<void> {

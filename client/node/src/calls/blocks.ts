@@ -64,6 +64,11 @@ export class BlockCache {
     if (this.#find(policy, subject)?.row.reason === "blocked") this.#forget(policy, subject);
   }
 
+  /** Forgets the ban of a key. A block stays. */
+  forgetBan(policy: string, key: string): void {
+    if (this.#find(policy, key)?.row.reason === "banned") this.#forget(policy, key);
+  }
+
   #recordRow(policy: string, key: string, row: LimitResult, address: string | undefined): void {
     const { reason } = row;
     if (reason === "blocked") {

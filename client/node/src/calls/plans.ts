@@ -1,4 +1,4 @@
-// The calls for billing code: grants, overrides and blocks, all of which apply to a key under every tier.
+// The calls for billing code: grants, overrides, blocks and resets, all of which apply to a key under every tier.
 import { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
 import { checkMs, checkName, checkOptions, InvalidRequest, Unavailable } from "../errors.js";
@@ -57,16 +57,25 @@ export function makeOverrideGet(policy: string, key: string): Call {
   return new Call("override", ["GET", ...policyAndKeyArgs(policy, key)], Infinity);
 }
 
-/** Sends a grant or an override. An error says whether the change may have been applied. */
+/** A reset is not resent after a lost reply, because it would also forget the usage since the first attempt. */
+export function makeReset(policy: string, key: string): Call {
+  return new Call("resetlimit", policyAndKeyArgs(policy, key), 0);
+}
+
+/** Sends a grant, an override or a reset. An error says whether the change may have been applied. */
 export async function sendChange(transport: Transport, call: Call): Promise<unknown> {
   call.lane = "urgent"; // a block must not queue behind the flood that it is meant to stop
   try {
     return await transport.send(call);
   } catch (error) {
     if (!(error instanceof Unavailable) || !call.uncertain) throw error;
-    const advice = call.repeatMs === 0 ? "see overrides() before a retry" : "it is safe to repeat";
-    throw new (error.constructor as typeof Unavailable)(`${error.message} (the change may have been applied: ${advice})`);
+    throw new (error.constructor as typeof Unavailable)(`${error.message} (the change may have been applied: ${adviseRetry(call)})`);
   }
+}
+
+function adviseRetry({ name, repeatMs }: Call): string {
+  if (name === "resetlimit") return "a retry also forgets the usage since then";
+  return repeatMs === 0 ? "see overrides() before a retry" : "it is safe to repeat";
 }
 
 function makeOverrideSet(policy: string, key: string, rule: string, options: OverrideOptions): Call {

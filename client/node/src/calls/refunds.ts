@@ -97,7 +97,7 @@ export class Refunds {
     void this.#backlog.settle(new Refund(charge, units));
   }
 
-  /** Makes `close` wait for work that may send refunds. The work must not reject. */
+  /** Makes `flush` and `close` wait for work that may send refunds. The work must not reject. */
   trackWork(work: Promise<void>): void {
     this.#pending++;
     watchExit(this);

@@ -170,6 +170,14 @@ export class Transport {
     if (isFirstDial && other.#active?.state === "up") this.#nextNode = other.#nodes.indexOf(other.#active.node);
   }
 
+  /** Redials and resends background calls now. An outage still counts as one, so other calls go on failing fast. */
+  skipBackoff(): void {
+    for (const node of this.#nodes) node.backoffUntil = 0;
+    if (this.#outage && this.#active?.state !== "up") this.#dial();
+    for (const call of this.#parked) if (call.background) this.#requeue(call);
+    this.#parked = this.#parked.filter((call) => !call.background);
+  }
+
   get hasCallers(): boolean {
     return this.#callers > 0;
   }
