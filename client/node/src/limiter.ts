@@ -24,6 +24,7 @@ import { TrackedCheck, checkCost, hasOtherAlgorithm, rejectPolicy, type Reservat
 import { checkId, checkWithGivenId } from "./reservations/reuse.js";
 import { SlotWaiters } from "./reservations/waiting.js";
 import { type Limit, type Limits, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
+import { findTestServer, type TestServer } from "./testservers.js";
 import { isAbort, MAX_TIMER_MS, sleep } from "./timers.js";
 
 const MAX_LIMITS = 64;
@@ -116,7 +117,8 @@ export class Limiter {
   readonly #reporter: Reporter;
   readonly #accounts: OpenAccounts;
   readonly #policies = new PolicyCache();
-  readonly #blocks = new BlockCache();
+  readonly #blocks: BlockCache;
+  readonly #testServer?: TestServer;
   readonly #learner: ModeLearner;
   readonly #makeCheck: MakeCheck = (limits, needsId) => this.#makeCheckCall(limits, needsId ? this.#newId() : this.#optionalId());
   readonly #idPrefix = randomBytes(12).toString("base64url");
@@ -133,6 +135,8 @@ export class Limiter {
     if (!Number.isSafeInteger(maxUnsettled) || maxUnsettled < 1) throw new TypeError(`maxUnsettled must be a positive integer, not ${String(maxUnsettled)}`);
     if (onUnsettled !== undefined && typeof onUnsettled !== "function") throw new TypeError("onUnsettled must be a function");
     const endpoints = parseEndpoints(urls, tls);
+    this.#testServer = findTestServer(endpoints.map(({ name }) => name));
+    this.#blocks = new BlockCache(this.#testServer);
     this.#transport = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#grants = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
@@ -144,11 +148,12 @@ export class Limiter {
     const queueParts = { transport: this.#transport, budget: new PollBudget(), blocks: this.#blocks };
     this.#waiters = new Waiters(queueParts, this.#backlog, this.#makeCheck);
     this.#slotWaiters = new SlotWaiters(queueParts, this.#backlog);
-    this.#refunds = new Refunds(this.#backlog);
+    this.#refunds = new Refunds(this.#backlog, this.#testServer);
     this.#reporter = new Reporter(endpoints, this.#transport);
     this.#accounts = new OpenAccounts(this.#backlog, this.#reporter, this.#log);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
+    this.#testServer?.limiters.add(this);
   }
 
   /**
@@ -370,15 +375,14 @@ export class Limiter {
   async close(): Promise<void> {
     this.#closed = true;
     this.#learner.stop();
-    // A waiter ends when it tries to send its next command.
-    this.#waiters.wakeAll();
-    this.#slotWaiters.wakeAll();
+    this.#wakeWaiters(); // a waiter ends when it tries to send its next command
     this.#accounts.settleStreams("the limiter was closed");
     await this.#backlog.flush();
     await Promise.all([this.#reporter.close(), this.#transport.close(), this.#grants.close()]);
+    this.#testServer?.limiters.delete(this);
   }
 
-  /** @internal The limiter's components that middleware uses. */
+  /** @internal The limiter's components that middleware and stint/testing use. */
   get parts() {
     return {
       policies: this.#policies,
@@ -388,7 +392,15 @@ export class Limiter {
       backlog: this.#backlog,
       refunds: this.#refunds,
       makeCheck: this.#makeCheck,
+      grants: this.#grants,
+      reporter: this.#reporter,
+      wakeWaiters: () => this.#wakeWaiters(),
     };
+  }
+
+  #wakeWaiters(): void {
+    this.#waiters.wakeAll();
+    this.#slotWaiters.wakeAll();
   }
 
   /** Sends the check. After a denial or an error, cancels any charges in the background. */

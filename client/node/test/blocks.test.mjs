@@ -33,6 +33,19 @@ async function start(t) {
 
 const blocked = (waitMs) => [429, [], "", waitMs, [["api", 0, 20, 0, waitMs, waitMs, "blocked"]]];
 
+test("a reset forgets a known ban, but not a known block", async (t) => {
+  const { limiter, beginOutage } = await start(t);
+  await limiter.block("api", "k");
+  await limiter.limit("strict", "k");
+  assert.deepEqual([(await limiter.limit("strict", "k")).reason, (await limiter.limit("api", "k")).reason], ["banned", "blocked"]);
+  await limiter.reset("strict", "k");
+  await limiter.reset("api", "k");
+  await beginOutage();
+  await assert.rejects(limiter.limit("strict", "k"), Unavailable);
+  assert.equal((await limiter.limit("api", "k")).reason, "blocked");
+  await assert.rejects(limiter.reset("api", "k"), Unavailable);
+});
+
 test("every direct call returns a known denial in an outage, worded as the server words it", async (t) => {
   const { limiter, beginOutage } = await start(t);
   for (const command of ["api k BLOCK", "api timed BLOCK FOR 1h", "jobs k BLOCK", "api lifted BLOCK"]) await server.send(`OVERRIDE SET ${command}`);

@@ -1,6 +1,9 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { mkdtempDisposableSync, symlinkSync } from "node:fs";
 import net from "node:net";
+import { tmpdir } from "node:os";
+import { delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { Redis } from "ioredis";
@@ -48,6 +51,14 @@ export async function startServer(args = FROZEN, redisOptions = {}) {
       await once(child, "exit");
     },
   };
+}
+
+/** Lets stint/testing find the binary under test, whatever its name. */
+export function putServerOnPath() {
+  const { path, remove } = mkdtempDisposableSync(join(tmpdir(), "stint-"));
+  process.on("exit", remove);
+  symlinkSync(resolve(BINARY), join(path, "stint"));
+  process.env.PATH = path + delimiter + process.env.PATH;
 }
 
 export function fields(reply) {

@@ -1,7 +1,7 @@
 // Tiers, grants and overrides, where the shared cases cannot show them.
 import assert from "node:assert/strict";
 import { after, beforeEach, test } from "node:test";
-import { InvalidRequest } from "stint";
+import { InvalidRequest, Unavailable } from "stint";
 import { newLimiter, startProxy, startServer, until } from "./helpers.mjs";
 import { assertOutcome, decision, setUp, startNode, watch } from "./scripted.mjs";
 
@@ -91,6 +91,27 @@ test("a billing day keeps the key's usage, limit and block", async (t) => {
 test("a raise with a day is not resent either", async (t) => {
   const limiter = await loseReply(t, "override");
   await assert.rejects(limiter.override("quota", "acme", "+5 day 15"), /may have been applied: see overrides/);
+});
+
+test("a reset forgets the usage under all tiers, and is an error for a billed quota", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  await limiter.limit("quota", "acme", 1000);
+  assert.equal(await limiter.reset("quota@pro", "acme"), undefined);
+  assert.equal(await server.used("quota:acme"), 0);
+  await limiter.reset("quota", "nobody");
+
+  await server.send("POLICY SET billed calendar-window 1000 month HISTORY 12");
+  await assert.rejects(limiter.reset("billed", "acme"), InvalidRequest);
+  await assert.rejects(limiter.reset("qouta", "acme"), { name: "UnknownPolicy" });
+  await assert.rejects(limiter.reset("quota", ""), InvalidRequest);
+});
+
+test("a reset whose reply is lost is not resent", async (t) => {
+  const proxy = await startProxy(t, server.port);
+  proxy.loseReply("resetlimit");
+  const isUncertain = (error) => error instanceof Unavailable && /may have been applied: a retry also forgets/.test(error.message);
+  await assert.rejects(newLimiter(t, proxy.url).reset("quota", "acme"), isUncertain);
+  assert.equal(proxy.sent.filter((text) => text.includes("resetlimit")).length, 1);
 });
 
 test("wrong options change nothing", async (t) => {

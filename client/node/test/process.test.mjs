@@ -106,7 +106,7 @@ test("cluster workers share a limit, and no IDs", async () => {
 });
 
 test("import and require give the same classes and functions", async () => {
-  for (const name of ["stint", "stint/express", "stint/fastify"]) {
+  for (const name of ["stint", "stint/express", "stint/fastify", "stint/testing"]) {
     const [imported, required] = [await import(name), createRequire(import.meta.url)(name)];
     assert.ok(Object.keys(required).length > 1);
     assert.equal(required.default, required);

@@ -71,6 +71,8 @@ export class Backlog {
   /** The warning about queued settlements was logged since the queue was last empty. */
   #warned = false;
   #warnAt = -Infinity;
+  /** The time of the last `discardRequests`, by the monotonic clock. */
+  #discardedAt = -Infinity;
 
   /** One function for each running flush, which returns whether that flush is over. */
   readonly #flushes = new Set<() => boolean>();
@@ -89,6 +91,7 @@ export class Backlog {
 
   /** Makes the first attempt to settle, and resolves when the attempt ends or stalls. */
   settle(settlement: Settlement): Promise<void> {
+    if (this.#isDiscarded(settlement)) return Promise.resolve();
     return new Promise((resolve) => {
       this.#inFlight.set(settlement, { resolve, until: clock.readMonotonic() + FIRST_ATTEMPT_MS });
       watchExit(this);
@@ -99,13 +102,14 @@ export class Backlog {
 
   /** Settles in the background. The first attempt skips the backoff, because a receipt may have only seconds left. */
   add(settlement: Settlement): void {
+    if (this.#isDiscarded(settlement)) return;
     this.#enqueue(settlement);
     if (!settlement.outcome) void this.#trySettle(settlement);
   }
 
   /** Reports a lower cost that has come after its request was settled. */
   reportExpired(settlement: Settlement): void {
-    this.#reportUnsettled(settlement, "expired");
+    if (!this.#isDiscarded(settlement)) this.#reportUnsettled(settlement, "expired");
   }
 
   /** Empties the queue within flushTimeoutMs. It also waits for outstanding calls, which may yet need a cancellation. */
@@ -172,6 +176,16 @@ export class Backlog {
     const all = [...this.#inFlight.keys(), ...this.#queue.toReversed()];
     for (const settlement of all) this.#finish(settlement, "closed");
     if (all.length > 0) this.#transport.disconnect(); // a dial would keep the process alive
+  }
+
+  /** Drops the settlements of all requests so far without a report, because a test server has lost their charges. */
+  discardRequests(): void {
+    this.#discardedAt = clock.readMonotonic();
+    for (const settlement of [...this.#inFlight.keys(), ...this.#queue]) this.#finish(settlement, "done");
+  }
+
+  #isDiscarded({ lifetime }: Settlement): boolean {
+    return lifetime.reservedMonotonic < this.#discardedAt;
   }
 
   /** Keeps the process alive and retries eagerly until a condition holds. */

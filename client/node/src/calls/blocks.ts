@@ -4,6 +4,7 @@ import { clock } from "../clock.js";
 import { Unavailable } from "../errors.js";
 import { counterName, stripTier } from "../names.js";
 import { isFailureModeReason, type LimitResult, type Limits, type Result } from "../result.js";
+import type { TestServer } from "../testservers.js";
 import { makeBlockedResult } from "./blocked.js";
 
 /** Bounds each table. Beyond it, a new entry replaces the one that was seen least recently. */
@@ -15,7 +16,7 @@ const SAME_END_MS = 1000;
 
 interface Entry {
   row: LimitResult;
-  /** By the wall clock. */
+  /** By the cache's clock. */
   until: number;
 }
 
@@ -24,6 +25,11 @@ export class BlockCache {
   readonly #keys = new Map<string, Entry>();
   /** A table of their own, so that the many addresses of one blocked network cannot evict keys. */
   readonly #addresses = new Map<string, Entry>();
+  readonly #testServer?: TestServer;
+
+  constructor(testServer?: TestServer) {
+    this.#testServer = testServer;
+  }
 
   /**
    * Learns from the outcome of a check. Returns the denial that replaces the outcome, if a limit that no node has decided has a known
@@ -43,7 +49,7 @@ export class BlockCache {
     return limits.flatMap(({ policy, key }, i) => {
       const row = result.limits[i]!;
       if (row.reason !== "blocked" || key === address) return [];
-      const until = findEnd(row);
+      const until = this.#findEnd(row);
       const isSame = (entry?: Entry) => entry?.row.reason === "blocked" && (entry.until === until || Math.abs(entry.until - until) < SAME_END_MS);
       return [key, ...listBlockables(address)].some((subject) => isSame(this.#find(policy, subject))) ? [] : [i];
     });
@@ -55,7 +61,7 @@ export class BlockCache {
     const table = address !== undefined || isNetwork(subject) ? this.#addresses : this.#keys;
     const name = entryName(policy, subject);
     table.delete(name);
-    table.set(name, { row, until: findEnd(row) });
+    table.set(name, { row, until: this.#findEnd(row) });
     if (table.size > MAX_ENTRIES) table.delete(table.keys().next().value!);
   }
 
@@ -67,6 +73,19 @@ export class BlockCache {
   /** Forgets the ban of a key. A block stays. */
   forgetBan(policy: string, key: string): void {
     if (this.#find(policy, key)?.row.reason === "banned") this.#forget(policy, key);
+  }
+
+  clear(): void {
+    this.#keys.clear();
+    this.#addresses.clear();
+  }
+
+  #readClock(): number {
+    return this.#testServer?.readClock() ?? clock.readWall();
+  }
+
+  #findEnd({ retryAfterMs }: LimitResult): number {
+    return this.#readClock() + (retryAfterMs ?? Infinity);
   }
 
   #recordRow(policy: string, key: string, row: LimitResult, address: string | undefined): void {
@@ -89,7 +108,7 @@ export class BlockCache {
     const entries = limits.map(({ policy, key }, i) => (isUndecided(i) ? this.#findForCaller(policy, key, address) : undefined));
     if (!entries.some(Boolean)) return undefined;
     const rows = entries.map((entry, i) => {
-      if (entry) return makeCurrentRow(entry);
+      if (entry) return makeCurrentRow(entry, this.#readClock());
       const row = result?.limits[i];
       return row?.allowed ? row : makeUndecidedRow(limits[i]!.policy);
     });
@@ -105,7 +124,7 @@ export class BlockCache {
   #find(policy: string, subject: string): Entry | undefined {
     const name = entryName(policy, subject);
     const entry = this.#keys.get(name) ?? this.#addresses.get(name);
-    if (!entry || entry.until > clock.readWall()) return entry;
+    if (!entry || entry.until > this.#readClock()) return entry;
     this.#forget(policy, subject);
     return undefined;
   }
@@ -132,12 +151,8 @@ function listBlockables(address: string): string[] {
   return network.endsWith("/64") ? [address, network] : [address];
 }
 
-function findEnd({ retryAfterMs }: LimitResult): number {
-  return clock.readWall() + (retryAfterMs ?? Infinity);
-}
-
-function makeCurrentRow({ row, until }: Entry): LimitResult {
-  const leftMs = Math.max(1, until - clock.readWall());
+function makeCurrentRow({ row, until }: Entry, now: number): LimitResult {
+  const leftMs = Math.max(1, until - now);
   return { ...row, retryAfterMs: leftMs === Infinity ? null : leftMs, resetMs: leftMs };
 }
 

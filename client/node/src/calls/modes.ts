@@ -61,6 +61,10 @@ export class WatchedPolicies {
     this.#unpinned.delete(modeName(policy));
   }
 
+  forgetUnpinned(): void {
+    this.#unpinned.clear();
+  }
+
   list(): string[] {
     return [...this.#pinned.values(), ...this.#unpinned.values()];
   }

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { Settlement, type UnsettledReason } from "./settlement.js";
 
-const NEVER_EXPIRES = { earliestEnd: Infinity, latestEnd: Infinity, resendUntil: Infinity, reservedAt: 0 };
+const NEVER_EXPIRES = { earliestEnd: Infinity, latestEnd: Infinity, resendUntil: Infinity, reservedAt: 0, reservedMonotonic: Infinity };
 
 /**
  * Tells the server that costs under a policy were given up. It is a SETTLE with a new ID, so it charges nothing. The server counts

@@ -5,7 +5,7 @@ import { stripTier } from "../names.js";
 import { isFailureModeReason, type Limits, parseCheck, type Result } from "../result.js";
 import { FailureModeCache, WatchedPolicies } from "./modes.js";
 
-/** Bounds `#seenPolicies`, because a policy callback can return any number of distinct names. */
+/** Bounds `#seenPolicies` and `#required`, because an application can use any number of distinct names. */
 const MAX_SEEN = 4096;
 const REQUIRE_KEY = "stint-require";
 
@@ -27,20 +27,37 @@ function listProbeLimits(policy: string): Limits {
 export class PolicyCache {
   readonly watched = new WatchedPolicies();
 
-  readonly #modes = new FailureModeCache();
+  #modes = new FailureModeCache();
   /** The names, without tiers, of the known concurrency policies, whose checks need a request ID. */
   readonly #leasePolicies = new Set<string>();
   /** All policies for which the middleware has seen a result, and so knows whether they take leases. */
   readonly #seenPolicies = new Set<string>();
+  readonly #required = new Set<string>();
 
   async requirePolicy(transport: Transport, makeCheck: MakeCheck, policy: string): Promise<void> {
     const call = makeProbe(makeCheck, policy);
     this.watched.add(policy);
+    if (this.#required.size < MAX_SEEN) this.#required.add(policy);
     const reply = await transport.send(call).catch((error: StintError) => {
       throw error instanceof AuthError ? new AuthError(`policy "${policy}" cannot be checked: ${error.message}`, { cause: error }) : error;
     });
     const result = this.learnFromProbe(policy, reply);
     if (isFailureModeReason(result.reason)) throw new Unavailable(`stint is unavailable: the server could not check policy "${policy}" and applied its failure mode`);
+  }
+
+  /** Learns the failure modes of the watched policies now. An error keeps what is known. */
+  async probeWatched(transport: Transport, makeCheck: MakeCheck): Promise<void> {
+    const probe = async (policy: string) => this.learnFromProbe(policy, await transport.send(makeProbe(makeCheck, policy)));
+    await Promise.allSettled(this.watched.list().map(probe));
+  }
+
+  /** Forgets all replies, and watches only the policies that a process knows before its first request. */
+  forgetRequests(): void {
+    this.#modes = new FailureModeCache();
+    this.#leasePolicies.clear();
+    this.#seenPolicies.clear();
+    this.watched.forgetUnpinned();
+    for (const policy of this.#required) this.watched.add(policy);
   }
 
   learnFromProbe(policy: string, reply: unknown): Result {

@@ -5,6 +5,7 @@ import { Call } from "../connection/call.js";
 import { errorKind } from "../connection/replies.js";
 import { isTransient, StintError } from "../errors.js";
 import { Log } from "../log.js";
+import type { TestServer } from "../testservers.js";
 import type { Backlog } from "./backlog.js";
 import { unwatchExit, watchExit } from "./exit.js";
 import { Settlement, type Step } from "./settlement.js";
@@ -38,17 +39,20 @@ class Refund extends Settlement {
 
   readonly #charge: Charge;
   readonly #units: number;
+  readonly #testServer?: TestServer;
   #sendsId = true;
   #mayBeApplied = false;
 
-  constructor(charge: Charge, units: number) {
+  constructor(charge: Charge, units: number, testServer?: TestServer) {
     const end = clock.readMonotonic() + RETRY_MS;
     const now = clock.readWall();
-    super("charged", charge.policy, charge.key, randomUUID(), { earliestEnd: end, latestEnd: end, resendUntil: now + RETRY_MS, reservedAt: now });
+    const lifetime = { earliestEnd: end, latestEnd: end, resendUntil: now + RETRY_MS, reservedAt: now, reservedMonotonic: charge.startedAt };
+    super("charged", charge.policy, charge.key, randomUUID(), lifetime);
     this.charged = units;
     this.onGiveUp = charge.onGiveUp;
     this.#charge = charge;
     this.#units = units;
+    this.#testServer = testServer;
   }
 
   override nextCommand(): Call {
@@ -72,29 +76,41 @@ class Refund extends Settlement {
     return isTransient(reply) && isRepeatable ? "retry" : "rejected";
   }
 
-  /** Too low an age would refund units that have refilled, or that belong to the next window. */
   #buildArgs(): string[] {
     const now = clock.readMonotonic();
-    const ageMs = Math.floor(now - this.#charge.startedAt) + 1;
-    const args = [this.name, String(this.#units), "AGE", `${ageMs}ms`, "OF", String(this.#charge.units)];
+    const ageMs = this.#measureAge(now);
+    const args = [this.name, String(this.#units)];
+    if (ageMs > 0) args.push("AGE", `${ageMs}ms`, "OF", String(this.#charge.units));
     const ttlMs = Math.max(0, Math.ceil(this.lifetime.latestEnd - now)) + ID_MARGIN_MS;
     return this.#sendsId ? [...args, "ID", this.id, "TTL", `${ttlMs}ms`] : args;
+  }
+
+  /**
+   * Too low an age would refund units that have refilled, or that belong to the next window. A test server's clock is
+   * stopped, so only its steps count. From a real age, the server could not tell on which side of a step the charge was.
+   */
+  #measureAge(now: number): number {
+    const { startedAt } = this.#charge;
+    if (this.#testServer) return this.#testServer.readClock() - this.#testServer.readClock(startedAt);
+    return Math.floor(now - startedAt) + 1;
   }
 }
 
 /** Sends a limiter's refunds, and keeps `close` and the exit of the process from dropping any in silence. */
 export class Refunds {
   readonly #backlog: Backlog;
+  readonly #testServer?: TestServer;
   readonly #log = new Log();
   #pending = 0;
 
-  constructor(backlog: Backlog) {
+  constructor(backlog: Backlog, testServer: TestServer | undefined) {
     this.#backlog = backlog;
+    this.#testServer = testServer;
   }
 
   /** Gives back some units of a charge. The backlog retries through an outage, and logs a refund that it gives up. */
   sendRefund(charge: Charge, units: number): void {
-    void this.#backlog.settle(new Refund(charge, units));
+    void this.#backlog.settle(new Refund(charge, units, this.#testServer));
   }
 
   /** Makes `flush` and `close` wait for work that may send refunds. The work must not reject. */

@@ -39,6 +39,8 @@ export interface ReceiptLifetime {
   resendUntil: number;
   /** When the request was sent, on the wall clock. */
   reservedAt: number;
+  /** When the request was first sent, on the monotonic clock. A refund or a late increase keeps that of its request. */
+  reservedMonotonic: number;
 }
 
 /**
@@ -55,6 +57,7 @@ export function receiptLifetime(call: Pick<Call, "sentAt" | "sentMonotonic" | "r
     latestEnd: call.sentMonotonic + longestMs,
     resendUntil: first.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2),
     reservedAt: first.sentAt,
+    reservedMonotonic: first.sentMonotonic,
   };
 }
 

@@ -202,10 +202,16 @@ export class Transport {
     }
     for (const link of this.#links) this.#closeLink(link);
     this.#stopWatchdog();
+    this.forgetOutage();
+    for (const resolve of this.#closing?.splice(0) ?? []) resolve();
+  }
+
+  /** Makes the next call wait for a new dial, instead of failing fast. */
+  forgetOutage(): void {
+    this.#stopDialing();
     this.#stalledMs = 0;
     this.#outage = undefined;
     for (const node of this.#nodes) [node.error, node.backoffUntil] = [undefined, 0];
-    for (const resolve of this.#closing?.splice(0) ?? []) resolve();
   }
 
   /** Disconnects if a socket is connecting, or if an outage would cause more dials. */

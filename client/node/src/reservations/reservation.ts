@@ -206,6 +206,7 @@ export class TrackedCheck {
       entry.settledCost = cost;
       const { repeatMs, hasTimeout } = this.#call;
       const lifetime = receiptLifetime({ sentAt: clock.readWall(), sentMonotonic: clock.readMonotonic(), repeatMs }, false);
+      lifetime.reservedMonotonic = this.#lifetime.reservedMonotonic;
       const increase = new Settlement("uncertain", policy, key, randomUUID(), lifetime);
       await this.#backlog.settle(Object.assign(increase, { cost: cost - settledCost, charged: 0, hasTimeout }));
     }
