@@ -51,6 +51,49 @@ async def test_a_raise_whose_reply_is_lost_is_not_resent(
         assert (await limiter.peek("plain", "acme")).limit == want
 
 
+async def test_a_reset_forgets_the_usage_under_all_tiers(limiter_class: Any, server: Server) -> None:
+    async with limiter_class(server.url) as limiter:
+        await limiter.limit([("quota@pro", "acme", 7), ("quota", "other", 5)])
+        assert await limiter.reset("quota@free", "acme") is None
+        assert await limiter.reset("quota", "unused") is None
+    assert (server.used("quota:acme"), server.used("quota:other")) == (0, 5)
+
+
+async def test_a_reset_of_a_billed_quota_is_rejected(limiter_class: Any, server: Server) -> None:
+    server.send("POLICY", "SET", "billed", "calendar-window", 1000, "month", "HISTORY", 2)
+    async with limiter_class(server.url) as limiter:
+        await limiter.limit("billed", "acme", 7)
+        with pytest.raises(stint.InvalidRequest, match="billed"):
+            await limiter.reset("billed", "acme")
+    assert server.used("billed:acme") == 7
+
+
+async def test_a_reset_whose_reply_is_lost_is_not_resent(proxy: Proxy, limiter_class: Any) -> None:
+    proxy.word, proxy.faults = b"RESETLIMIT", ["close", "close"]
+    async with limiter_class(proxy.url) as limiter:
+        with pytest.raises(stint.Unavailable, match="the key may have been reset"):
+            await limiter.reset("quota", "acme")
+    assert proxy.faults == ["close"]
+
+
+@pytest.mark.parametrize("reason", ["banned", "blocked"])
+async def test_a_reset_forgets_a_known_ban_but_no_block(
+    reason: str, server: Server, proxy: Proxy, limiter_class: Any
+) -> None:
+    server.send("POLICY", "SET", "login", 1, "1/h", "BAN", 1, "1m", "10m")
+    async with limiter_class(proxy.url) as limiter:
+        if reason == "blocked":
+            await limiter.block("login", "a")
+        assert [(await limiter.limit("login", "a")).reason for _ in range(3)][-1] == reason
+        await limiter.reset("login", "a")
+        proxy.faults = ["oom"]
+        if reason == "blocked":
+            assert (await limiter.limit("login", "a")).reason == "blocked"
+        else:
+            with pytest.raises(stint.Unavailable):
+                await limiter.limit("login", "a")
+
+
 async def test_a_block_whose_reply_is_lost_is_resent(proxy: Proxy, limiter_class: Any) -> None:
     proxy.word, proxy.faults = b"OVERRIDE", ["close"]
     async with limiter_class(proxy.url) as limiter:

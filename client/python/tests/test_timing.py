@@ -81,7 +81,7 @@ class Scripted(stint.AsyncLimiter):
         self._backlogs[os.getpid()] = backlog
         backlog._worker = LoopWorker(backlog.run_step)
         backlog._pipeline = SimpleNamespace(
-            connect=lambda: None, discard_if_closed=lambda: None, round_trip=exchange, close=lambda: None
+            round_trip=exchange, **dict.fromkeys(("connect", "discard_if_closed", "end_backoff", "close"), lambda: None)
         )
         backlog._reporter.wake = lambda: False  # so the callback is called at once
         self.driver = Driver(self._settings, backlog)

@@ -77,8 +77,8 @@ class Limiter(_LimiterBase):
     not sent again.
 
     Up to `max_unsettled` settlements, cancellations and refunds wait in the background for the end of an outage.
-    Closing and exiting wait `flush_timeout` seconds for them. `on_unsettled` runs in a background thread, and gets each
-    settlement that is given up. A refund that is given up is only logged.
+    `flush`, closing and exiting wait `flush_timeout` seconds for them. `on_unsettled` runs in a background thread, and
+    gets each settlement that is given up. A refund that is given up is only logged.
     """
 
     def __init__(
@@ -236,9 +236,25 @@ class Limiter(_LimiterBase):
         """Ends the blocks of a key. Its usage and its other overrides stay."""
         run_sync(plans.unblock(self._driver(), policy, key))
 
+    def reset(self, policy: str, key: Key) -> None:
+        """Forgets a key's usage and ban under all tiers. Its blocks, overrides and leases stay.
+
+        It raises InvalidRequest for a billed quota.
+        """
+        run_sync(plans.reset(self._driver(), policy, key))
+
     def overrides(self, policy: str, key: Key) -> list[Override]:
         """Returns the overrides and blocks of a key, beginning with the one that applies."""
         return run_sync(plans.overrides(self._driver(), policy, key))
+
+    def flush(self) -> None:
+        """Waits until the refunds, cancellations and settlements that are queued now have been applied.
+
+        After `flush_timeout` it raises Unavailable, and they stay queued. Open streams stay open.
+        """
+        if backlog := self._backlogs.get(os.getpid()):
+            for _ in backlog.await_pending():
+                time.sleep(POLL_INTERVAL)
 
     def close(self) -> None:
         """Settles open streams, flushes queued settlements, and closes the connections. A later call reconnects."""
@@ -414,9 +430,25 @@ class AsyncLimiter(_LimiterBase):
         """Ends the blocks of a key. Its usage and its other overrides stay."""
         await plans.unblock(self._driver(), policy, key)
 
+    async def reset(self, policy: str, key: Key) -> None:
+        """Forgets a key's usage and ban under all tiers. Its blocks, overrides and leases stay.
+
+        It raises InvalidRequest for a billed quota.
+        """
+        await plans.reset(self._driver(), policy, key)
+
     async def overrides(self, policy: str, key: Key) -> list[Override]:
         """Returns the overrides and blocks of a key, beginning with the one that applies."""
         return await plans.overrides(self._driver(), policy, key)
+
+    async def flush(self) -> None:
+        """Waits until the refunds, cancellations and settlements that are queued now have been applied.
+
+        After `flush_timeout` it raises Unavailable, and they stay queued. Open streams stay open.
+        """
+        if backlog := self._backlogs.get(os.getpid()):
+            for _ in backlog.await_pending():
+                await asyncio.sleep(POLL_INTERVAL)
 
     async def aclose(self) -> None:
         """Settles this loop's open streams, flushes queued settlements, and disconnects. A later call reconnects."""
@@ -424,9 +456,9 @@ class AsyncLimiter(_LimiterBase):
         self._learner.stop()
         if driver := self._drivers.pop((os.getpid(), asyncio.get_running_loop()), None):
             await driver.close()
-        await self._flush(began)
+        await self._close_backlog(began)
 
-    async def _flush(self, began: float) -> None:
+    async def _close_backlog(self, began: float) -> None:
         if backlog := self._backlogs.get(os.getpid()):
             here, drivers = asyncio.get_running_loop(), self._drivers.copy()
             others = [driver for (_, loop), driver in drivers.items() if loop is not here and loop.is_running()]

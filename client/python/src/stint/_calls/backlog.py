@@ -55,7 +55,7 @@ _rank = attrgetter("rank")
 class OpenAccounts(Protocol):
     """The open reservations, whose settlements have not been submitted to the backlog yet."""
 
-    def has_closing_streams(self) -> bool: ...
+    def find_closing_streams(self) -> set[object]: ...
     def is_flushing_reports(self) -> bool: ...
     def flush(self, skip_drivers: Container[object]) -> None: ...
 
@@ -73,7 +73,8 @@ class Backlog:
 
         # Reentrant, because the garbage collector can end a reservation in a thread that holds the lock.
         self._lock = threading.RLock()
-        self._in_flight: set[AnySettlement] = set()  # settlements whose callers are making the first attempt
+        # Settlements whose callers are making the first attempt, each with the caller's driver.
+        self._in_flight: dict[AnySettlement, object] = {}
         self._queue: list[AnySettlement] = []  # sorted by rank: smallest stake first, then oldest first
         # Queued settlements that have not failed yet, and so are sent without a backoff.
         self._untried: deque[AnySettlement] = deque(maxlen=settings.max_unsettled)
@@ -89,9 +90,9 @@ class Backlog:
         self._warn_at = -math.inf
         self.exited = False  # the flush at process exit has finished
 
-    def track_in_flight(self, settlements: list[Settlement]) -> None:
+    def track_in_flight(self, settlements: list[Settlement], driver: object) -> None:
         """Registers settlements that a caller is sending, so that a flush finds them if the caller never resumes."""
-        self._in_flight.update(settlements)
+        self._in_flight.update(dict.fromkeys(settlements, driver))
 
     def add(self, settlements: Iterable[AnySettlement]) -> None:
         """Queues the unfinished settlements. If the process is exiting, reports them as unsettled instead."""
@@ -129,8 +130,33 @@ class Backlog:
             self._finish(settlement, step)
         return step == "next" and settlement.outcome is None
 
+    def await_pending(self, skip_drivers: Container[object] = ()) -> Iterator[None]:
+        """Waits for the settlements that are pending now. The caller sleeps for POLL_INTERVAL at each yield.
+
+        It gives nothing up, and raises Unavailable after flush_timeout. It does not wait for the first attempts that
+        callers are making on `skip_drivers`.
+        """
+        timeout = self._settings.flush_timeout
+        end = self.clock() + timeout
+        closing = self.scheduler.find_closing_streams()
+        pending = self._list_pending(skip_drivers)
+        if closing or pending:
+            self._retry_now(end)
+        while closing and self.clock() < end:
+            yield
+            closing &= self.scheduler.find_closing_streams()
+            if not closing:  # the streams have submitted their settlements
+                pending = self._list_pending(skip_drivers)
+        while pending and self.clock() < end:
+            self._keep_worker_running()
+            yield
+            pending = [settlement for settlement in pending if settlement.outcome is None]
+        if closing or pending:
+            cause = next((f": {settlement.error}" for settlement in pending if settlement.error), "")
+            raise Unavailable(f"costs are still queued after the flush_timeout of {timeout:g} s{cause}")
+
     def flush(self, began: float, skip_drivers: Container[object] = ()) -> Iterator[None]:
-        """Empties the queue within flush_timeout. The caller sleeps for POLL_INTERVAL at each yield.
+        """Empties the queue within flush_timeout, for closing. The caller sleeps for POLL_INTERVAL at each yield.
 
         It first settles the open reservations, except those of the drivers in `skip_drivers`, and reports the unused.
         """
@@ -139,21 +165,17 @@ class Backlog:
         timeout = self._settings.flush_timeout
         end = began + timeout
         give_up = end - (timeout * CALLBACK_SHARE if self._settings.on_unsettled else 0)
-        self._flush_until, self._retry_at = end, -math.inf
+        self._retry_now(end)
         self.add(list(self._in_flight))
-        while self.scheduler.has_closing_streams() and self.clock() < min(
+        while self.scheduler.find_closing_streams() and self.clock() < min(
             began + MAX_CLOSE_WAIT, (began + give_up) / 2
         ):
             yield
         self.scheduler.flush(skip_drivers)
-        if self._queue:
-            self._worker.wake()
         while self._has_work() and self.clock() < give_up:
-            if not self._worker.running and not self._worker.wake():
-                self.run_step()
+            self._keep_worker_running()
             yield
-        submitted = [settlement for settlements, _ in self._submitted.copy() for settlement in settlements]
-        for settlement in submitted + self._queue[::-1]:
+        for settlement in self._list_submitted() + self._queue[::-1]:
             self._finish(settlement, "closed")
         self._linger_until = -math.inf
         if self._worker.running:
@@ -183,6 +205,27 @@ class Backlog:
         # Read in this order, because settlements move from `_submitted` to `_queue`.
         return bool(self._submitted or self._queue)
 
+    def _list_submitted(self) -> list[AnySettlement]:
+        return [settlement for settlements, _ in self._submitted.copy() for settlement in settlements]
+
+    def _list_pending(self, skip_drivers: Container[object]) -> list[AnySettlement]:
+        in_flight = [settlement for settlement, driver in self._in_flight.copy().items() if driver not in skip_drivers]
+        # Read the queue last, because settlements move into it.
+        return in_flight + self._list_submitted() + self._queue
+
+    def _retry_now(self, flush_until: float) -> None:
+        """Ends the backoff, and keeps later ones short until `flush_until`."""
+        self._flush_until = flush_until
+        self._pipeline.end_backoff()
+        self._retry_at = -math.inf
+        if self._queue:
+            self._worker.wake()
+
+    def _keep_worker_running(self) -> None:
+        """Runs a step in the caller's thread if no other thread can be started."""
+        if not self._worker.running and not self._worker.wake():
+            self.run_step()
+
     def _send_submitted(self) -> None:
         """Makes first attempts. A settlement stays in `_submitted` until finished or queued, so flushes wait for it."""
         batch = [self._submitted[i] for i in range(min(len(self._submitted), PIPELINE_SIZE))]
@@ -203,7 +246,7 @@ class Backlog:
                 return
             settlement.rank = settlement.stake, next(self._order)
             bisect.insort(self._queue, settlement, key=_rank)
-            self._in_flight.discard(settlement)
+            self._in_flight.pop(settlement, None)
             if settlement.error is None:
                 self._untried.append(settlement)
             self._linger_until = self.clock() + IDLE_TIMEOUT
@@ -284,7 +327,7 @@ class Backlog:
             if settlement.outcome is not None:
                 return
             settlement.outcome = outcome
-            self._in_flight.discard(settlement)
+            self._in_flight.pop(settlement, None)
             if settlement.rank is not None:
                 del self._queue[bisect.bisect_left(self._queue, settlement.rank, key=_rank)]
             if isinstance(settlement, LossNotice):

@@ -92,6 +92,11 @@ class BlockCache:
         if self._find_block(policy, subject) is not None:
             self._forget(_make_name(policy, subject))
 
+    def forget_ban(self, policy: bytes, key: bytes) -> None:
+        """Forgets the ban of a key. A block stays."""
+        if self._find_block(policy, key) is None:
+            self._forget(_make_name(policy, key))
+
     def _learn_from_row(self, policy: bytes, key: bytes, row: list[Any], addresses: Addresses) -> None:
         reason = row[REASON]
         if reason == b"blocked":

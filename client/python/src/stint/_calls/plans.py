@@ -1,4 +1,4 @@
-"""The calls for billing code: grants, overrides and blocks, all of which apply to a key under every tier."""
+"""The calls for billing code: grants, overrides, blocks and resets, all of which apply to a key under every tier."""
 
 import math
 import operator
@@ -64,6 +64,13 @@ async def unblock(driver: Driver, policy: str, key: Key) -> None:
     target = _policy_and_key(policy, key)
     await _send_change(driver, (b"OVERRIDE", b"DEL", *target, b"BLOCK"))
     driver.blocks.forget_block(*target)
+
+
+async def reset(driver: Driver, policy: str, key: Key) -> None:
+    target = _policy_and_key(policy, key)
+    # A reset is not resent after a lost reply, because it would also forget the usage between its attempts.
+    await _send_change(driver, (b"RESETLIMIT", *target), "the key may have been reset", window=0.0)
+    driver.blocks.forget_ban(*target)
 
 
 async def overrides(driver: Driver, policy: str, key: Key) -> list[Override]:

@@ -42,6 +42,9 @@ class Pipeline:
                 self._fail_over(node.classify_error(error, connected=False))
         raise type(self._failure)(*self._failure.args)
 
+    def end_backoff(self) -> None:
+        self._backoff_until = -math.inf
+
     def discard_if_closed(self) -> None:
         """Discards an idle connection that the server has closed, so that the next commands are not left uncertain."""
         if self._connection is not None and self._connection.is_closed_by_peer():

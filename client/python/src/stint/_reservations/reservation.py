@@ -182,7 +182,7 @@ class TrackedCheck:
         """
         lost, backlog = self.lost, self.driver.backlog
         settlements = self.end(costs)
-        backlog.track_in_flight(settlements)
+        backlog.track_in_flight(settlements, self.driver)
         try:
             if self.driver.may_wait():
                 self._send_local_releases()

@@ -74,9 +74,9 @@ class AccountScheduler:
         self._changed.append(account)
         self._worker.wake()
 
-    def has_closing_streams(self) -> bool:
-        """Whether a stream has ended and is not settled yet, as while its source is being closed."""
-        return self._worker.running and any(account.is_ending for account in self._accounts.copy())
+    def find_closing_streams(self) -> set[object]:
+        """Returns the accounts whose streams have ended and are not settled yet, as while a source is being closed."""
+        return {account for account in self._accounts.copy() if account.is_ending} if self._worker.running else set()
 
     def is_flushing_reports(self) -> bool:
         return self.reports.is_flushing()

@@ -67,7 +67,7 @@ async def run_lifespan(app: App, limiter: AsyncLimiter, scope: Message, receive:
         nonlocal supported
         supported = True
         if message["type"] in _LIFESPAN_ENDS:
-            await limiter._flush(limiter._driver().clock())
+            await limiter._close_backlog(limiter._driver().clock())
         await send(message)
 
     try:
