@@ -1,11 +1,12 @@
 import asyncio
 import contextlib
 import inspect
+import os
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from harness import Awaited, Proxy, Server, reserved_port, serve
+from harness import BINARY, Awaited, Proxy, Server, reserved_port, serve
 from virtual import VirtualLoop
 
 import stint
@@ -63,6 +64,16 @@ def server(empty: Server) -> Server:
 def proxy(server: Server) -> Iterator[Proxy]:
     with contextlib.closing(Proxy(server)) as proxy:
         yield proxy
+
+
+@pytest.fixture(scope="session")
+def stint_on_path(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Lets stint.testing find the binary under test."""
+    directory = tmp_path_factory.mktemp("bin")
+    (directory / "stint").symlink_to(os.path.abspath(BINARY))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", str(directory), prepend=os.pathsep)
+        yield
 
 
 @pytest.fixture

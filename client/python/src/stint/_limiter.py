@@ -14,6 +14,7 @@ from ._calls.backlog import POLL_INTERVAL, Backlog
 from ._calls.blocks import BlockCache
 from ._calls.driver import LoopDriver, ThreadDriver
 from ._calls.exit import register_backlog
+from ._calls.fixtures import find_fixture
 from ._calls.learner import ModeLearner
 from ._calls.require import require_policies
 from ._calls.wait import wait_for_turn
@@ -52,8 +53,11 @@ class _LimiterBase:
 
     def _make_caches(self) -> None:
         """Makes the state for outages, which all threads and event loops share, and which a forked child inherits."""
+        fixture = find_fixture(self._settings.nodes)
         self._learner = ModeLearner(self._settings.nodes)
-        self._blocks = BlockCache(clock)
+        self._blocks = BlockCache(fixture.clock.read if fixture else clock)
+        if fixture:
+            fixture.parts.update((self._learner, self._blocks))
 
     def _get_scheduler(self) -> AccountScheduler:
         pid = os.getpid()

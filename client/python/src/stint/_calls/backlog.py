@@ -27,6 +27,7 @@ from .._errors import StintError, Unavailable
 from .._log import LOG_INTERVAL, ErrorLog, log
 from .._names import strip_tier
 from .._unsettled import Reason, Unsettled
+from .fixtures import find_fixture
 from .notices import LossNotice
 from .refunds import FAILED, QueuedRefund, Refund
 from .settlement import Settlement
@@ -90,6 +91,11 @@ class Backlog:
         self._warn_at = -math.inf
         self.exited = False  # the flush at process exit has finished
 
+        fixture = find_fixture(settings.nodes)
+        self._stopped_clock = fixture.clock if fixture else None
+        if fixture:
+            fixture.parts.add(self)
+
     def track_in_flight(self, settlements: list[Settlement], driver: object) -> None:
         """Registers settlements that a caller is sending, so that a flush finds them if the caller never resumes."""
         self._in_flight.update(dict.fromkeys(settlements, driver))
@@ -103,7 +109,7 @@ class Backlog:
                 self._enqueue(settlement)
 
     def add_refund(self, refund: Refund) -> None:
-        self.add([QueuedRefund(refund, self.clock())])
+        self.add([QueuedRefund(refund, self.clock(), self._stopped_clock)])
 
     def settle_in_background(self, settlements: list[Settlement]) -> Future[None]:
         """Has the worker thread make the first attempt, and returns a future that completes after that attempt.

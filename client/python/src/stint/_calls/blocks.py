@@ -97,6 +97,10 @@ class BlockCache:
         if self._find_block(policy, key) is None:
             self._forget(_make_name(policy, key))
 
+    def clear(self) -> None:
+        self._keys.clear()
+        self._addresses.clear()
+
     def _learn_from_row(self, policy: bytes, key: bytes, row: list[Any], addresses: Addresses) -> None:
         reason = row[REASON]
         if reason == b"blocked":

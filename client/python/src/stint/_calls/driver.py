@@ -12,6 +12,7 @@ from .._connection.threads import ThreadRuntime
 from .._log import ErrorLog
 from .backlog import Backlog
 from .blocks import BlockCache
+from .fixtures import find_fixture
 from .slots import SlotQueue
 from .streaks import Streaks
 from .waiters import QueueName, WaitQueue
@@ -43,6 +44,25 @@ class Driver(Runtime):
     def new_id(self) -> bytes:
         return b"%s%x" % (self._prefix, next(self._counter))
 
+    def reconnect(self) -> None:
+        with self.lock:
+            self.session.reconnect()
+        with self.grants.lock:
+            self.grants.session.reconnect()
+
+    def recheck_waits(self) -> None:
+        """Makes the head of each queue check now, because its denial or outage may have ended early."""
+        with self.lock:
+            for queue in (*self.wait_queues.values(), *self.slot_queues.values()):
+                queue.forget_denial()
+                queue.outage = None
+                queue.poll_now()
+
+    def _join_fixture(self) -> None:
+        """Comes last in a constructor, because the fixture may use the driver from another thread at once."""
+        if fixture := find_fixture(self.settings.nodes):
+            fixture.parts.add(self)
+
     def _end_waits(self) -> None:
         """Makes all waiters raise. Each head wakes the next waiter as it leaves."""
         self.closed = True
@@ -61,6 +81,7 @@ class ThreadDriver(Driver, ThreadRuntime):
     def __init__(self, settings: Settings, backlog: Backlog, blocks: BlockCache | None = None) -> None:
         super().__init__(settings, backlog, blocks)
         self.grants = ThreadRuntime(settings)
+        self._join_fixture()
 
     def close(self) -> None:
         self._end_waits()
@@ -78,6 +99,7 @@ class LoopDriver(Driver, LoopRuntime):
     def __init__(self, settings: Settings, backlog: Backlog, blocks: BlockCache | None = None) -> None:
         super().__init__(settings, backlog, blocks)
         self.grants = LoopRuntime(settings)
+        self._join_fixture()
 
     async def close(self) -> None:
         self._end_waits()

@@ -11,6 +11,8 @@ MAX_UNDECIDED = 4096
 MAX_PINNED = 10_000  # as many as a server can have. An application may make a route's limit in each request
 MAX_WATCHED = 1024  # bounds the policies that functions have named, which a caller may be able to choose
 
+CLOSED_MODES = (b"closed", b"local")  # a client cannot count locally, so it denies
+
 INLINE = b":"  # the cache key of all inline limits, which share the server's default failure mode
 
 
@@ -20,11 +22,20 @@ class FailureModeCache:
 
     def learn_modes(self, entries: list[Entry], result: Result) -> None:
         for i, mode in enumerate(result._modes or ()):
-            if mode == b"closed" or mode == b"local":
+            if mode in CLOSED_MODES:
                 if len(self._closed) < MAX_UNDECIDED or result._rows[i][REASON] not in FAILURE_MODES:
                     self._closed.add(_cache_key(entries[i][0]))
             elif mode is not None and self._closed:
                 self._closed.discard(_cache_key(entries[i][0]))
+
+    def set_mode(self, policy: bytes, mode: bytes) -> None:
+        if mode in CLOSED_MODES:
+            self._closed.add(_cache_key(policy))
+        else:
+            self._closed.discard(_cache_key(policy))
+
+    def clear(self) -> None:
+        self._closed.clear()
 
     def fails_closed(self, entries: list[Entry]) -> bool:
         return any(_cache_key(policy) in self._closed for policy, _, _ in entries)

@@ -10,6 +10,7 @@ from .._clock import format_duration
 from .._connection.endpoint import Command
 from .._connection.replies import error_kind
 from .._errors import InternalError, StintError, Unavailable
+from .fixtures import StoppedClock
 from .settlement import Step
 
 # In seconds:
@@ -28,8 +29,9 @@ class Refund(NamedTuple):
 
 
 class QueuedRefund:
-    def __init__(self, refund: Refund, now: float) -> None:
+    def __init__(self, refund: Refund, now: float, stopped_clock: StoppedClock | None) -> None:
         self._refund = refund
+        self._stopped_clock = stopped_clock  # that of a test server
         self._id: bytes | None = secrets.token_urlsafe(16).encode()  # None once the server has rejected it
         self._maybe_applied = False  # an attempt had an unknown outcome
         self.stake = refund.units
@@ -43,11 +45,22 @@ class QueuedRefund:
     def next_command(self, now: float) -> Command:
         """With AGE and OF, the server keeps the units that have refilled, or that belong to a past window."""
         refund = self._refund
-        age = format_duration(max(now - refund.checked_at, MIN_AGE))
-        command = b"REFUND", refund.counter, refund.units, b"AGE", age, b"OF", refund.taken
+        command: Command = b"REFUND", refund.counter, refund.units
+        if age := self._format_age(now):
+            command += b"AGE", age, b"OF", refund.taken
         if self._id is None:
             return command
         return *command, b"ID", self._id, b"TTL", format_duration(self.expires_at - now + ID_MARGIN)
+
+    def _format_age(self, now: float) -> bytes | None:
+        """Returns the time since the check on the server's clock, or None if a test server's clock has not moved.
+
+        In real time, the age would put a test's request before the start of its window, and nothing would be refunded.
+        """
+        if self._stopped_clock is None:
+            return format_duration(max(now - self._refund.checked_at, MIN_AGE))
+        age = self._stopped_clock.ms_since(self._refund.checked_at)
+        return b"%dms" % age if age else None
 
     def apply_reply(self, command: Command, reply: Any, uncertain: bool, now: float) -> Step:
         """Advances the state with a reply or a StintError. `uncertain` means that the attempt may have been applied."""

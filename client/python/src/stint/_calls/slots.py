@@ -21,10 +21,6 @@ class SlotQueue(WaitQueue):
     def needs_peek(self) -> bool:
         return self.outage is not None or (self.denial is not None and not self.polls_with_check)
 
-    def poll_now(self) -> None:
-        self.poll_at = -math.inf
-        self.wake_head()
-
     def record_denied_check(self, denial: Result, now: float) -> None:
         if denial.retry_after is None:
             self.record_denial(denial, math.inf)

@@ -44,7 +44,7 @@ class _TurnWaiter(Head):
 
     async def _wait_out_outage(self, queue: WaitQueue) -> None:
         while True:
-            await self._sleep_until(queue, queue.poll_at)
+            await self._sleep_until_due(queue)
             try:
                 if await self._peek(queue) is not None:
                     return
@@ -67,19 +67,20 @@ class _TurnWaiter(Head):
         due = max(until, now + self._draw_shared_interval()) if denied_before else until
         with driver.lock:
             queue.record_denial(denial, until)
+            queue.poll_at = due
         try:
-            await self._sleep_until(queue, due)
+            await self._sleep_until_due(queue)
         finally:
             with driver.lock:
                 queue.forget_denial()
 
-    async def _sleep_until(self, queue: WaitQueue, due: float) -> None:
+    async def _sleep_until_due(self, queue: WaitQueue) -> None:
         driver = self._driver
         while True:
             with driver.lock:
                 now = driver.clock()
                 self._raise_if_unavailable(queue, now)
-                left = min(due, self.deadline) - now
+                left = min(queue.poll_at, self.deadline) - now
                 if left <= 0:
                     return
                 wakeup = queue.wakeup = driver.new_event()

@@ -47,6 +47,10 @@ class WaitQueue:
         if self.wakeup is not None:
             self.wakeup.set()
 
+    def poll_now(self) -> None:
+        self.poll_at = -math.inf
+        self.wake_head()
+
     def record_denial(self, denial: Result, until: float) -> None:
         """Records a denial that lasts until `until`. Wakes and removes those behind the head that cannot wait."""
         self.denial, self.until = denial, until

@@ -258,6 +258,14 @@ class Session:
         """Whether an outstanding call would have ended by now if it had a timeout."""
         return not call.has_timeout and self._now - call.start_tick > self._timeout_ticks
 
+    def reconnect(self) -> None:
+        """Forgets any outage and backoff, and closes all links, so that the next call dials at once."""
+        self._end_outage()
+        self._backoff_until = [0] * len(self._nodes)
+        for link in self._links[:]:
+            self._queue.timed.extendleft(reversed(self._keep_retryable(self._close_link(link))))
+        self._send_or_dial()
+
     def close(self) -> None:
         """Fails all calls and closes all links."""
         self._end_outage()
