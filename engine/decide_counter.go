@@ -91,7 +91,7 @@ func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error)
 	if limit.Counts(q.Cost, q.Mode, r.Refused()) {
 		tx.b.countDecision(tx, key, r.Allowed > 0)
 		if r.Allowed <= 0 && !tx.byPolicy {
-			tx.b.recordDenial(tx, key, ReasonQuota, r.WaitMs)
+			tx.b.recordDenial(tx, key, newDenial(ReasonQuota, r.WaitMs, q.Cost, q.Mode))
 		}
 		if q.Cost == 0 || q.Kind == limit.KindLeases {
 			tx.AbandonProbe()

@@ -64,7 +64,7 @@ func (tx *Tx) decideUnderBothLimits(key []byte, q *request) (limit.Result, error
 			r = stricterResult(first, r)
 			if err == nil && limit.Counts(q.Cost, q.Mode, true) {
 				tx.b.countDecision(tx, key, false)
-				tx.b.recordDenial(tx, key, ReasonQuota, r.WaitMs)
+				tx.b.recordDenial(tx, key, newDenial(ReasonQuota, r.WaitMs, q.Cost, q.Mode))
 			}
 			return r, err
 		}

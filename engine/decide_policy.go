@@ -138,7 +138,7 @@ func (tx *Tx) finishDecision(p *Policy, key []byte, d *Decision, cost int64, m l
 		p.Finish(d, cost, m)
 	}
 	if counts && denies {
-		tx.b.recordDenial(tx, key, d.Reason, d.WaitMs)
+		tx.b.recordDenial(tx, key, newDenial(d.Reason, d.WaitMs, cost, m))
 	}
 }
 

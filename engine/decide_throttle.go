@@ -94,7 +94,7 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 	}
 	d.countDecision(tx, key, r.Allowed > 0)
 	if r.Allowed <= 0 && !tx.byPolicy {
-		d.recordDenial(tx, key, ReasonQuota, r.WaitMs)
+		d.recordDenial(tx, key, newDenial(ReasonQuota, r.WaitMs, cost, m))
 	}
 	if r.Forgotten != 0 {
 		tx.ks.forgotten.Add(r.Forgotten)

@@ -9,8 +9,8 @@ func (o *Overlay) countDecision(tx *Tx, key []byte, allowed bool) {
 	o.counted.Decide(txstats.Decision{Hash: o.hash, DB: tx.db, Allowed: allowed, ByPolicy: tx.byPolicy}, key)
 }
 
-func (o *Overlay) recordDenial(_ *Tx, _ []byte, reason Reason, waitMs int64) {
-	o.counted.Refuse(reason, waitMs)
+func (o *Overlay) recordDenial(_ *Tx, _ []byte, d denial) {
+	o.counted.Refuse(d.Reason, d.WaitMs, d.Cost)
 }
 
 func (o *Overlay) countBorrowerReport(tx *Tx, key []byte, allowed, denied int64, reason Reason, waitMs int64) {
@@ -30,7 +30,7 @@ func (o *Overlay) AddCounts() {
 		st := o.lockStripe(o.ks.stripeIndexOf(d.Hash))
 		st.countDecision(o.tx.now, d.DB, d.Hash, t.KeyOf(d), d.Allowed, d.ByPolicy)
 		if d.Refused != ReasonOK {
-			st.denials.Add(txstats.ID(d.Hash, d.DB), d.DB, t.KeyOf(d), o.tx.now, d.Refused, d.WaitMs)
+			st.denials.Add(txstats.ID(d.Hash, d.DB), d.DB, t.KeyOf(d), o.tx.now, denial{Reason: d.Refused, WaitMs: d.WaitMs, Cost: d.Cost})
 		}
 		o.unlockStripe(st)
 	}
@@ -96,7 +96,7 @@ func (st *stripe) countDecision(now int64, db uint8, hash uint64, key []byte, al
 // The caller must hold the stripe's lock.
 func (st *stripe) countBorrowerReport(now int64, key []byte, r *txstats.Report) {
 	st.topKeys.Add(now, r.DB, r.Hash, key, r.Allowed+r.Refused, r.Refused)
-	st.denials.AddMany(txstats.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
+	st.denials.AddMany(txstats.ID(r.Hash, r.DB), r.DB, key, now, denial{Reason: r.Why, WaitMs: r.WaitMs}, r.Refused)
 }
 
 // CountUndecided counts a check that a failure mode answered after an error such as ErrOOM. If the mode is
@@ -111,7 +111,7 @@ func (tx *Tx) CountUndecided(key []byte, mode policy.FailMode, waitMs int64) {
 		tx.b.find(tx, key, false)
 		tx.byPolicy = true
 		tx.b.countDecision(tx, key, false)
-		tx.b.recordDenial(tx, key, policy.ReasonClosed, waitMs)
+		tx.b.recordDenial(tx, key, denial{Reason: policy.ReasonClosed, WaitMs: waitMs})
 		tx.byPolicy = false
 	}
 }

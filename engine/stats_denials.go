@@ -6,10 +6,21 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/deniallog"
 	"github.com/stint-dev/stint/engine/internal/txstats"
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // Refusals records how often and why a key was denied in one minute.
 type Refusals = deniallog.Run
+
+type denial = deniallog.Denial
+
+// newDenial describes a denied request. A request for at most cost units needs only one.
+func newDenial(why Reason, waitMs, cost int64, m limit.Mode) denial {
+	if m == limit.AtMost {
+		cost = min(cost, 1)
+	}
+	return denial{Reason: why, WaitMs: waitMs, Cost: cost}
+}
 
 // Refusals returns a key's recent denials grouped by minute, newest first, up to count entries. They include
 // would-be denials in shadow mode. For a key under a policy, see NamedKey.
@@ -37,7 +48,7 @@ func (tx *Tx) AddRefusal(key []byte, why Reason, waitMs int64) {
 	tx.End()
 	if st := tx.b.lockStripe(tx.ks.stripeIndexOf(hash)); st != nil {
 		st.countDecision(tx.now, tx.db, hash, key, false, true)
-		st.denials.Add(txstats.ID(hash, tx.db), tx.db, key, tx.now, why, waitMs)
+		st.denials.Add(txstats.ID(hash, tx.db), tx.db, key, tx.now, denial{Reason: why, WaitMs: waitMs})
 		tx.b.unlockStripe(st)
 	}
 }

@@ -59,8 +59,8 @@ type keyLocker interface {
 // decisionCounters records statistics and strikes (denials that count towards a ban) for the last key looked up.
 type decisionCounters interface {
 	countDecision(tx *Tx, key []byte, allowed bool)
-	// recordDenial adds the last decision to the denial log, with its reason and the wait in the reply.
-	recordDenial(tx *Tx, key []byte, why Reason, waitMs int64)
+	// recordDenial adds the last decision to the denial log.
+	recordDenial(tx *Tx, key []byte, d denial)
 	// countBorrowerReport counts the decisions that a client made locally from a loan, for Top and Refusals.
 	countBorrowerReport(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64)
 	// policyCounts returns a policy's counts for updating. The pointer is valid until the next call.

@@ -150,8 +150,8 @@ func (d *directBacking) countDecision(tx *Tx, key []byte, allowed bool) {
 	d.st.countDecision(tx.now, tx.db, d.hash, key, allowed, tx.byPolicy)
 }
 
-func (d *directBacking) recordDenial(tx *Tx, key []byte, reason Reason, waitMs int64) {
-	d.st.denials.Add(txstats.ID(d.hash, tx.db), tx.db, key, tx.now, reason, waitMs)
+func (d *directBacking) recordDenial(tx *Tx, key []byte, denied denial) {
+	d.st.denials.Add(txstats.ID(d.hash, tx.db), tx.db, key, tx.now, denied)
 }
 
 func (d *directBacking) countBorrowerReport(tx *Tx, key []byte, allowed, denied int64, reason Reason, waitMs int64) {

@@ -22,11 +22,11 @@ func TestNodesOfOtherVersionsReadTheCounts(t *testing.T) {
 			Policies: []engine.PolicyStats{{Name: "p", Allowed: 1, Refused: 2, Reduced: 3, Banned: 4, Shadowed: 5, Units: 6, Near: 7, Bans: 8}},
 			Unnamed:  [2]int64{1, 2},
 			Top:      []engine.Heavy{{Key: []byte("k"), Estimate: 1, Bound: 2}},
-			Refusals: []engine.Refusals{{Minute: 1, Refused: 2, Reason: policy.ReasonQuota, WaitMs: 3}},
+			Refusals: []engine.Refusals{{Minute: 1, Refused: 2, Reason: policy.ReasonQuota, WaitMs: 3, Cost: 50}},
 			Found:    []engine.Refused{{Key: []byte("k"), Minute: 5, Refused: 6, Reason: policy.ReasonBanned, WaitMs: 7}},
 			Since:    4,
 		}, `{"Node":"n1","Policies":[{"Name":"p","Allowed":1,"Refused":2,"Reduced":3,"Banned":4,"Shadowed":5,"Units":6,"Near":7,"Bans":8}],` +
-			`"Unnamed":[1,2],"Top":[{"Key":"aw==","Estimate":1,"Bound":2}],"Refusals":[{"Minute":1,"Refused":2,"Reason":2,"WaitMs":3}],"Found":[{"Key":"aw==","Minute":5,"Refused":6,"Reason":4,"WaitMs":7}],"Since":4}`},
+			`"Unnamed":[1,2],"Top":[{"Key":"aw==","Estimate":1,"Bound":2}],"Refusals":[{"Minute":1,"Refused":2,"Reason":2,"WaitMs":3,"Cost":50}],"Found":[{"Key":"aw==","Minute":5,"Refused":6,"Reason":4,"WaitMs":7}],"Since":4}`},
 	} {
 		if got, err := json.Marshal(c.v); err != nil || string(got) != c.want {
 			t.Errorf("%s, %v\nwant %s", got, err, c.want)

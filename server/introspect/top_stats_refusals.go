@@ -236,7 +236,7 @@ func (s *Server) runRefusals(c *command.ConnCtx) {
 }
 
 func denialsReply(r engine.Refusals) resp.Map {
-	return resp.Map{"minute", r.Minute / second, "refused", r.Refused, "reason", r.Reason.String(), "wait_ms", r.WaitMs}
+	return resp.Map{"minute", r.Minute / second, "refused", r.Refused, "reason", r.Reason.String(), "wait_ms", r.WaitMs, "cost", r.Cost}
 }
 
 // mergeDeniedKeys merges the nodes' results of REFUSALS FIND. Each key appears once, with the minute of its latest
@@ -284,6 +284,7 @@ func mergeDenialMinute(a, b engine.Refusals) engine.Refusals {
 	switch {
 	case aShadow == bShadow:
 		a.Refused += b.Refused
+		a.Cost = cmp.Or(a.Cost, b.Cost)
 	case aShadow:
 		return b
 	}

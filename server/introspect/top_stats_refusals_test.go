@@ -60,11 +60,11 @@ func TestWhatNodesHaveCounted(t *testing.T) {
 	}
 	run := func(at, refused, wait int64) string {
 		return bulk("minute") + fmt.Sprintf(":%d\r\n", at/second) + bulk("refused") + fmt.Sprintf(":%d\r\n", refused) +
-			bulk("reason", "quota", "wait_ms") + fmt.Sprintf(":%d\r\n", wait)
+			bulk("reason", "quota", "wait_ms") + fmt.Sprintf(":%d\r\n", wait) + bulk("cost") + ":1\r\n"
 	}
-	minute := func(at, refused, wait int64) string { return pairs(4) + run(at, refused, wait) }
+	minute := func(at, refused, wait int64) string { return pairs(5) + run(at, refused, wait) }
 	found := func(key string, at, refused, wait int64) string {
-		return pairs(5) + bulk("key", key) + run(at, refused, wait)
+		return pairs(6) + bulk("key", key) + run(at, refused, wait)
 	}
 	row := func(key string, estimate int) string {
 		return "*3\r\n" + bulk(key) + fmt.Sprintf(":%d\r\n:0\r\n", estimate)

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -36,7 +35,7 @@ func (s limitSpec) describe() string {
 
 // describe returns a one-line summary of the denials.
 func (r denialMinute) describe() string {
-	text := "Denied " + formatOccurrences(r.count)
+	text := "Denied " + formatOccurrences(r.count) + r.describeCost()
 	switch r.reason {
 	case "banned":
 		text += ", banned"
@@ -47,7 +46,7 @@ func (r denialMinute) describe() string {
 	case "closed", "local":
 		text += ", no decision could be made"
 	case "shadow":
-		return "Would have been denied " + formatOccurrences(r.count)
+		return "Would have been denied " + formatOccurrences(r.count) + r.describeCost()
 	}
 	switch {
 	case r.wait < 0 && r.balance:
@@ -114,12 +113,14 @@ func (k *keyInspector) explainDecision() {
 		if k.cap == policy.SoftCap {
 			say("Its tier is soft, so usage beyond the limit is allowed as overage.")
 		}
-		last := slices.IndexFunc(k.denials, func(r denialMinute) bool { return r.reason != "shadow" })
-		if last >= 0 && k.cap == policy.HardCap && !k.hasBalance() && k.denials[last].reason == "quota" && k.denials[last].wait < 0 && k.denials[last].minute*1000 > k.TimeMs-2*minuteMs {
+		if k.wasDeniedForUnknownExcess() {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // the failure modes: open, closed and local
 		say("The server cannot decide now, so the failure mode applies.")
+	}
+	if k.UnaffordableCost > 0 {
+		say("%s", k.describeUnaffordableCost())
 	}
 	if !k.Allowed && len(k.denials) > 0 && k.denials[0].reason == "shadow" {
 		say("Its last request above the limit passed in shadow mode. Requests that are not in shadow mode are denied.")

@@ -156,7 +156,7 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	base := k.allowance()
 	units := cmp.Or(base/10, base, 100)
 	if key == k.key {
-		units = k.grantSizeAfterDebts(units)
+		units = k.grantSizeAfterDebts(max(units, k.unitsLackingForCost()))
 	}
 	id := time.UnixMilli(k.TimeMs).UTC().Format("support-20060102-150405")
 	effect := "Adds " + formatNumber(units) + " for this " + k.spec.second + " only."

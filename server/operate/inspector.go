@@ -39,8 +39,9 @@ type keyInspector struct {
 	debt            int64     // units that were charged beyond the limit
 	owed            int64     // the part of debt that a grant would pay off first
 	denials         []denialMinute
-	maxDenials      int  // upper bound on len(denials)
-	recentlyChecked bool // TOP BUSY lists the key, although it has no state and no denials
+	maxDenials      int          // upper bound on len(denials)
+	unaffordable    denialMinute // the denial behind Key.UnaffordableCost, with the wait that it would get now
+	recentlyChecked bool         // TOP BUSY lists the key, although it has no state and no denials
 
 	grantsPaused bool // a temporary override with a shorter period has paused the grants
 
@@ -52,8 +53,10 @@ type keyInspector struct {
 type denialMinute struct {
 	minute, count int64 // start of the minute in Unix seconds; number of denials
 	reason        string
-	wait          int64 // the last denial's retry-after in ms; negative if waiting cannot help
-	balance       bool  // the key is prepaid or has kept grants; see hasBalance
+	wait          int64  // the last denial's retry-after in ms; negative if waiting cannot help
+	cost          int64  // the last denial's cost; 0 if unknown
+	counter       string // the key that was denied
+	balance       bool   // the key is prepaid or has kept grants; see hasBalance
 }
 
 // Look returns the full report on a key, which is given in escaped form (see Escape). If the key has no state, no
@@ -62,6 +65,17 @@ type denialMinute struct {
 // Key.Counters.
 func Look(ctx context.Context, s Server, key string) (*Key, error) {
 	return describeKey(ctx, s, key, true)
+}
+
+// LookUnderTier is like Look, but describes quota@pro:acme as if the key's next check named the tier pro. Look uses
+// that tier only if the key's counter does not identify one.
+func LookUnderTier(ctx context.Context, s Server, key string) (*Key, error) {
+	t, err := resolveTarget(ctx, s, key)
+	if err != nil {
+		return nil, err
+	}
+	t.isTierAsked = t.typedTier != ""
+	return describeTarget(ctx, s, t, true)
 }
 
 // Glance is like Look, but omits Events, which require a query to every node of a cluster.
@@ -131,10 +145,7 @@ func describeTarget(ctx context.Context, s Server, t target, withEvents bool) (*
 		return k.Key, k.describeRedisValue(ctx, s, replyInt(first[2]))
 	}
 	if k.Policy == "" && k.Type == "" {
-		if k.Known() {
-			k.Allowed, k.Reason, k.Why = true, "ok", "It has no usage, and callers send its limit inline with each request."
-		}
-		return k.Key, nil
+		return k.Key, k.describeIdleInlineKey(ctx, s)
 	}
 	if err := k.evaluateLimit(ctx, s, first[3]); err != nil {
 		return nil, err
@@ -148,16 +159,35 @@ func describeTarget(ctx context.Context, s Server, t target, withEvents bool) (*
 	if err := k.readSupernetOverrides(ctx, s); err != nil {
 		return nil, err
 	}
+	if err := k.findUnaffordableCost(ctx, s); err != nil {
+		return nil, err
+	}
 	k.Shadow = k.Reason == "shadow"
 	k.explainDecision()
-	k.offerActions()
+	if k.AskedTier == "" { // an action would meet the key's real tier, so its effect would not be as described
+		k.offerActions()
+	}
 	k.addLoanNotes()
 	if k.Policy != "" {
 		k.warnOfUnknownTier()
+		k.warnOfAskedTier()
 		k.warnOfOverrideScope()
 		k.addLimitLintWarning()
 	}
 	return k.Key, nil
+}
+
+// describeIdleInlineKey fills in the report for a key that has neither a policy nor a counter.
+func (k *keyInspector) describeIdleInlineKey(ctx context.Context, s Server) error {
+	if !k.Known() {
+		return nil
+	}
+	k.Allowed, k.Reason, k.Why = true, "ok", "It has no usage, and callers send its limit inline with each request."
+	err := k.findUnaffordableCost(ctx, s)
+	if k.UnaffordableCost > 0 {
+		k.Why += " " + k.describeUnaffordableCost()
+	}
+	return err
 }
 
 // denialHistoryCommands returns a REFUSALS command for each counter, requesting up to maxMinutes records.
@@ -171,12 +201,15 @@ func (k *keyInspector) denialHistoryCommands(maxMinutes int) (commands [][]strin
 // parseDenialHistory parses the replies to denialHistoryCommands.
 func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) {
 	k.Since, k.maxDenials, k.Events, k.denials, k.Missing = 0, maxMinutes, []Event{}, nil, nil
-	for _, r := range replies {
+	for i, r := range replies {
 		k.Since = max(k.Since, replyInt(itemAt(r, 0))*1000)
 		k.Missing = mergeMissingNodes(k.Missing, parseMissingNodes(r))
 		for _, item := range itemAt(r, 1).Items {
 			f := parseFields(item)
-			k.denials = append(k.denials, denialMinute{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms"), k.hasBalance()})
+			k.denials = append(k.denials, denialMinute{
+				minute: f.number("minute"), count: f.number("refused"), reason: f.text("reason"), wait: f.number("wait_ms"),
+				cost: f.number("cost"), counter: k.counters[i], balance: k.hasBalance(),
+			})
 		}
 	}
 	if k.isMultiCallerNetwork() && len(k.denials) == 0 {
@@ -185,7 +218,7 @@ func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) 
 	slices.SortStableFunc(k.denials, func(a, b denialMinute) int { return cmp.Compare(b.minute, a.minute) })
 	k.denials = k.denials[:min(len(k.denials), maxMinutes)]
 	for _, run := range k.denials {
-		k.Events = append(k.Events, Event{TimeMs: run.minute * 1000, Text: run.describe(), Bad: run.reason != "quota" && run.reason != "shadow", Refused: run.count, Reason: run.reason})
+		k.Events = append(k.Events, Event{TimeMs: run.minute * 1000, Text: run.describe(), Bad: run.reason != "quota" && run.reason != "shadow", Refused: run.count, Reason: run.reason, Cost: run.cost})
 	}
 }
 

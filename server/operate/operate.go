@@ -40,6 +40,7 @@ type Key struct {
 
 	Tier        string `json:"tier,omitempty"`         // the tier that the report is for; empty for the policy's own limit or an absolute override
 	TierUnknown bool   `json:"tier_unknown,omitempty"` // the counter does not identify the tier of the last check, so Tier is assumed
+	AskedTier   string `json:"asked_tier,omitempty"`   // the tier that was typed, if the key's last check had another limit; the report then has no actions
 	Cap         string `json:"cap,omitempty"`          // "soft" or "unlimited" if Tier is, so that Limit denies nothing
 	Granted     int64  `json:"granted,omitempty"`      // units granted for this period; included in Limit
 	Kept        *int64 `json:"kept,omitempty"`         // remaining units of kept grants, possibly negative; nil if there are none in this period
@@ -55,6 +56,10 @@ type Key struct {
 	UntilMs int64  `json:"until_ms,omitempty"`       // when a denied key is allowed again, or 0 if waiting cannot help; for a Redis value, its expiry; otherwise 0
 	AtLeast bool   `json:"until_at_least,omitempty"` // UntilMs is a lower bound: an override or a ban ends then, and the next limit may deny too
 	Why     string `json:"why,omitempty"`
+
+	// UnaffordableCost is the cost of a recently denied request, if it is above 1 and such a request would still be
+	// denied. Allowed can be true nevertheless.
+	UnaffordableCost int64 `json:"unaffordable_cost,omitempty"`
 
 	Forgot int64 `json:"forgot,omitempty"` // units of usage that the preceding change has reset
 
@@ -118,6 +123,7 @@ type Event struct {
 	Bad     bool   `json:"bad,omitempty"`
 	Refused int64  `json:"refused,omitempty"`
 	Reason  string `json:"reason,omitempty"`
+	Cost    int64  `json:"cost,omitempty"` // of the minute's last denied request; 0 if unknown
 }
 
 // Action is an operation that an operator can perform on a key. Key.Act runs it.

@@ -34,7 +34,7 @@ const comparedRevisions = 8
 func (k *Key) LookForRevision(ctx context.Context, s Server) {
 	l := k.inspector
 	denied := !k.Allowed || l.countDenialsSince(k.TimeMs-2*minuteMs) > 0
-	if !denied || l.blocked || l.policy.text("source") != "file" {
+	if !denied || l.blocked || k.AskedTier != "" || l.policy.text("source") != "file" {
 		return
 	}
 	edits, current := l.readPolicyEdits(ctx, s)

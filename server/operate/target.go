@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -38,6 +39,7 @@ type target struct {
 	hasHistory  bool   // the policy keeps usage histories
 	tiers       []tier // the policy's tiers; nil if it has none
 	typedTier   string // "pro" in quota@pro:acme; used if the counter does not identify its tier
+	isTierAsked bool   // typedTier is used even if the counter identifies another tier
 	policyScale int64  // SCALE in percent; 0 if unscaled
 }
 
@@ -188,8 +190,11 @@ func (t *target) isPlaceholder(key string) bool {
 }
 
 // peekCommand returns the LIMIT … PEEK command that checks one of the target's counters without charging it.
-func (t *target) peekCommand(key, tier string) []string {
-	c := []string{"LIMIT", t.name, t.trimPolicy(key), "1", "PEEK"}
+func (t *target) peekCommand(key, tier string) []string { return t.peekCostCommand(key, tier, 1) }
+
+// peekCostCommand is peekCommand for a request of any cost.
+func (t *target) peekCostCommand(key, tier string, cost int64) []string {
+	c := []string{"LIMIT", t.name, t.trimPolicy(key), strconv.FormatInt(cost, 10), "PEEK"}
 	if tier != "" {
 		c[1] += "@" + tier
 	}

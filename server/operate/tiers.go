@@ -85,7 +85,7 @@ func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target,
 type peekResult struct {
 	resp.Reply        // the LIMIT reply
 	tier       tier   // the zero value if the policy has no tiers
-	assumed    bool   // tier is a guess, because the counter does not identify it
+	assumed    bool   // the counter does not identify tier, which is a guess or was asked for
 	deniedBy   []tier // the possible tiers that would deny the request
 }
 
@@ -121,6 +121,11 @@ func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool)
 	}
 	i := slices.IndexFunc(t.tiers, func(in tier) bool { return in.name == name })
 	typed := slices.IndexFunc(t.tiers, func(in tier) bool { return in.name == t.typedTier })
+	if t.isTierAsked {
+		typed = max(typed, 0) // a check that names an unknown tier gets the policy's own limit
+		isLast := known && i >= 0 && t.tiers[typed].hasSameLimit(t.tiers[i])
+		return t.tiers[typed : typed+1], !isLast
+	}
 	if i >= 0 && typed > 0 && t.tiers[typed].hasSameLimit(t.tiers[i]) {
 		i = typed
 	}
@@ -181,6 +186,9 @@ func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []
 func (k *keyInspector) computeEffectiveLimit() {
 	inspected, v := k.override, &k.verdict
 	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
+	if k.isTierAsked && v.assumed && k.Type != "" {
+		k.AskedTier, k.TierUnknown = Escape(k.typedTier), false
+	}
 	k.spec = k.limitForTier(v.tier, overrideLayers(inspected))
 	k.cap = v.tier.capUnder(overrideLayers(inspected))
 	k.scale = k.policy.number("scale") % 100
@@ -249,7 +257,7 @@ func (k *keyInspector) findCandidateTiers() []tier {
 
 // findTiersCoveringUsage returns the tiers under which a key that is above its limit would pass.
 func (k *keyInspector) findTiersCoveringUsage() []tier {
-	if k.debt == 0 || k.TierUnknown || !k.verdict.isOverLimit() {
+	if k.debt == 0 || k.verdict.assumed || !k.verdict.isOverLimit() {
 		return nil
 	}
 	p := k.currentState()
@@ -283,7 +291,7 @@ func (t tier) String() string {
 // policy's own limit denies the key. Those checks may have been for other keys: the server keeps only one recent
 // sample, without its key.
 func (k *Key) LookForUnknownTiers(ctx context.Context, s Server) {
-	if !k.inspector.verdict.isOverLimit() || k.Tier != "" || slices.ContainsFunc(overrideLayers(k.inspector.override), isAbsoluteLimit) {
+	if !k.inspector.verdict.isOverLimit() || k.Tier != "" || k.AskedTier != "" || slices.ContainsFunc(overrideLayers(k.inspector.override), isAbsoluteLimit) {
 		return
 	}
 	replies, err := sendBestEffort(ctx, s, []string{"INFO", "stats"})
@@ -316,4 +324,15 @@ func (k *keyInspector) warnOfUnknownTier() {
 		text += " It is denied only under " + formatShortList(names) + "."
 	}
 	k.warn("%s", text)
+}
+
+// warnOfAskedTier warns if the tier that was asked for does not decide the key's limit.
+func (k *keyInspector) warnOfAskedTier() {
+	switch {
+	case !k.isTierAsked:
+	case !hasTier(k.tiers, k.typedTier):
+		k.warn("Policy %s has no tier %s. A check that names it gets the policy's own limit.", k.Policy, Escape(k.typedTier))
+	case slices.ContainsFunc(overrideLayers(k.override), isAbsoluteLimit):
+		k.warn("Tier %s makes no difference while an override sets the key's limit.", k.typedTier)
+	}
 }

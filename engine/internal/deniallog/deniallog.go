@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// totalRuns is the maximum number of log entries (runs) in all stripes together. They take 17 MiB with their index,
+// totalRuns is the maximum number of log entries (runs) in all stripes together. They take 21 MiB with their index,
 // plus 16 MiB for keys. One stripe keeps at most maxRuns, so that a position fits into 16 bits.
 const (
 	totalRuns = 1 << 19
@@ -33,6 +33,14 @@ type Run struct {
 	Refused int64
 	Reason  policy.Reason // reason for the last denial
 	WaitMs  int64         // retry delay in the reply to the last denial
+	Cost    int64         `json:",omitempty"` // of the last denial; see Denial
+}
+
+// Denial describes one denied request.
+type Denial struct {
+	Reason policy.Reason
+	WaitMs int64 // retry delay in the reply
+	Cost   int64 // the units that the request needed; 0 if unknown
 }
 
 // Memory is the denial log of one stripe. The zero value records nothing; use New.
@@ -56,6 +64,7 @@ type Memory struct {
 type run struct {
 	id        uint64
 	waitMs    int64
+	cost      int64
 	minute    uint32 // minutes since the unix epoch
 	denied    uint32
 	keyOffset uint32 // offset of the key in Memory.keys
@@ -72,12 +81,12 @@ func New(stripes int) Memory {
 
 // Add records that key in database db was denied at now. id must be a hash of db and key that clients cannot
 // predict, and whose low bits vary within a stripe. If now goes backwards, the latest time seen is used.
-func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, reason policy.Reason, waitMs int64) {
-	m.AddMany(id, db, key, now, reason, waitMs, 1)
+func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, d Denial) {
+	m.AddMany(id, db, key, now, d, 1)
 }
 
 // AddMany is like Add, but records n denials.
-func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, reason policy.Reason, waitMs, n int64) {
+func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, d Denial, n int64) {
 	if m.capacity == 0 || n == 0 {
 		return
 	}
@@ -91,7 +100,7 @@ func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, reason poli
 		p = m.addRun(run{id: id, db: db, minute: at, keyOffset: m.keys.add(key)})
 	}
 	r := &m.runs[p]
-	shadow, wasShadow := reason == policy.ReasonShadow, r.reason == policy.ReasonShadow
+	shadow, wasShadow := d.Reason == policy.ReasonShadow, r.reason == policy.ReasonShadow
 	switch {
 	case shadow && !wasShadow && r.denied > 0:
 		return
@@ -99,7 +108,7 @@ func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, reason poli
 		r.denied = 0
 	}
 	r.denied = uint32(min(int64(r.denied)+n, math.MaxUint32))
-	r.reason, r.waitMs = reason, waitMs
+	r.reason, r.waitMs, r.cost = d.Reason, d.WaitMs, d.Cost
 }
 
 // Of returns up to maxCount per-minute denial counts for the key whose hash is id, newest first.
@@ -113,7 +122,7 @@ func (m *Memory) Of(id uint64, maxCount int) (all []Run) {
 }
 
 func (r *run) toRun() Run {
-	return Run{int64(r.minute) * minute, int64(r.denied), r.reason, r.waitMs}
+	return Run{Minute: int64(r.minute) * minute, Refused: int64(r.denied), Reason: r.reason, WaitMs: r.waitMs, Cost: r.cost}
 }
 
 // Copy makes m a copy of another log, reusing m's buffers. Find can then search the copy without the stripe's lock.

@@ -33,7 +33,7 @@ func runsOf(all []refusal, id, since int64) map[int64]Run {
 			if r.why == policy.ReasonShadow {
 				into = shadow
 			}
-			into[m] = Run{m, into[m].Refused + 1, r.why, r.wait}
+			into[m] = Run{m, into[m].Refused + 1, r.why, r.wait, r.wait / 3}
 		}
 	}
 	maps.Copy(shadow, runs) // real denials prevail
@@ -60,7 +60,7 @@ func TestWhatIsRememberedIsWhatWasRefused(t *testing.T) {
 					id: rapid.Int64Range(0, 9).Draw(t, "chain") | rapid.Int64Range(0, 3).Draw(t, "high")<<40,
 					at: latest, why: policy.Reason(rapid.IntRange(2, 6).Draw(t, "why")), wait: rapid.Int64Range(-1, 1<<43).Draw(t, "wait"),
 				}
-				m.Add(uint64(r.id), db(r.id), keyOf(r.id), now, r.why, r.wait)
+				m.Add(uint64(r.id), db(r.id), keyOf(r.id), now, Denial{r.why, r.wait, r.wait / 3})
 				all = append(all, r)
 			},
 			"find": func(t *rapid.T) {
@@ -137,18 +137,18 @@ func TestAFloodOfKeysStaysWithinTheBound(t *testing.T) {
 	for range 64 {
 		m := New(64)
 		for i := range uint64(20_000) {
-			m.Add(i*0x9e3779b97f4a7c15, 0, key, start, policy.ReasonQuota, 1)
+			m.Add(i*0x9e3779b97f4a7c15, 0, key, start, Denial{policy.ReasonQuota, 1, 50})
 		}
 		held += m.bytes()
 		if m.Since() != start {
 			t.Fatalf("runs were lost in this minute, and the memory is said to be complete since %d", m.Since())
 		}
 	}
-	if held != 33<<20 {
-		t.Errorf("a flood takes %d bytes, want 33 MiB", held)
+	if held != 37<<20 {
+		t.Errorf("a flood takes %d bytes, want 37 MiB", held)
 	}
 	m := New(64)
-	m.Add(1, 0, []byte("k"), start, policy.ReasonQuota, 1)
+	m.Add(1, 0, []byte("k"), start, Denial{policy.ReasonQuota, 1, 50})
 	if got := m.bytes(); got > 600 {
 		t.Errorf("one refusal takes %d bytes", got)
 	}
@@ -160,15 +160,15 @@ func TestAFloodOfKeysStaysWithinTheBound(t *testing.T) {
 
 func TestAFloodByOneKeyPushesNobodyOut(t *testing.T) {
 	m := New(1024)
-	m.Add(1, 0, []byte("k"), start, policy.ReasonBanned, 7)
+	m.Add(1, 0, []byte("k"), start, Denial{policy.ReasonBanned, 7, 50})
 	const minutes = 100
 	for i := range minutes * 1000 {
-		m.Add(2, 0, []byte("flood"), start+int64(i)*minute/1000, policy.ReasonQuota, 1)
+		m.Add(2, 0, []byte("flood"), start+int64(i)*minute/1000, Denial{policy.ReasonQuota, 1, 50})
 	}
-	if got := m.Of(1, 10); len(got) != 1 || got[0] != (Run{start, 1, policy.ReasonBanned, 7}) || m.Since() != 0 {
+	if got := m.Of(1, 10); len(got) != 1 || got[0] != (Run{start, 1, policy.ReasonBanned, 7, 50}) || m.Since() != 0 {
 		t.Errorf("the other key has %+v, and all is remembered since %d", got, m.Since())
 	}
-	if got := m.Of(2, 1000); len(got) != minutes || got[99] != (Run{start, 1000, policy.ReasonQuota, 1}) {
+	if got := m.Of(2, 1000); len(got) != minutes || got[99] != (Run{start, 1000, policy.ReasonQuota, 1, 50}) {
 		t.Errorf("the flood has %d runs, want one a minute", len(got))
 	}
 	if got := m.Of(2, 3); len(got) != 3 || got[0].Minute != start+(minutes-1)*minute {
@@ -180,7 +180,7 @@ func TestRefusalsDoNotAllocate(t *testing.T) {
 	m, now, id, key := New(1024), start, uint64(0), []byte("api:user:123456")
 	add := func() {
 		id, now = id+1, now+second/10
-		m.Add(id%700*0x9e3779b97f4a7c15, 0, key, now, policy.ReasonQuota, 1)
+		m.Add(id%700*0x9e3779b97f4a7c15, 0, key, now, Denial{policy.ReasonQuota, 1, 50})
 	}
 	for range 5000 {
 		add()

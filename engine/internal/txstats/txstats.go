@@ -29,6 +29,7 @@ type Decision struct {
 	Hash     uint64
 	key, end int
 	WaitMs   int64 // retry delay in the reply to a denial
+	Cost     int64 // of a denied request
 	DB       uint8
 	Allowed  bool
 	ByPolicy bool
@@ -92,10 +93,10 @@ func (t *Tally) Decide(d Decision, key []byte) {
 	t.Decisions = append(t.Decisions, d)
 }
 
-// Refuse records the reason and the retry delay of the last decision, which was a denial.
-func (t *Tally) Refuse(reason policy.Reason, waitMs int64) {
+// Refuse records the reason, the retry delay and the cost of the last decision, which was a denial.
+func (t *Tally) Refuse(reason policy.Reason, waitMs, cost int64) {
 	d := &t.Decisions[len(t.Decisions)-1]
-	d.Refused, d.WaitMs = reason, waitMs
+	d.Refused, d.WaitMs, d.Cost = reason, waitMs, cost
 }
 
 // Report counts the decisions of a borrower.

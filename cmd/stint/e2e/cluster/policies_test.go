@@ -47,7 +47,7 @@ func TestPoliciesSayWhatHoldsWithoutAMajority(t *testing.T) {
 			}
 		}
 		for key, want := range map[string]string{
-			"closed:k": "refused 1 reason closed wait_ms 1000]", "local:k": "refused 1 reason local wait_ms 10", "open:k": " [] [(",
+			"closed:k": "refused 1 reason closed wait_ms 1000 cost 0]", "local:k": "refused 1 reason local wait_ms 10", "open:k": " [] [(",
 		} {
 			if got := contract.Text(c.reply(last, "REFUSALS", key)); !strings.Contains(got, want) || strings.Count(got, " is missing: the node cannot be reached)") != 2 {
 				t.Errorf("REFUSALS %s: %s, want %s and two missing nodes", key, got, want)

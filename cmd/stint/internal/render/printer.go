@@ -72,7 +72,7 @@ func (p *Printer) describeState(k *operate.Key) string {
 	in := k.UntilMs - k.TimeMs
 	switch {
 	case k.Allowed:
-		return "passes now"
+		return cmp.Or(k.UnaffordableText(), "passes now")
 	case k.UntilMs == 0:
 		return "denied until somebody changes it"
 	case k.AtLeast:
@@ -85,13 +85,19 @@ func (p *Printer) describeState(k *operate.Key) string {
 
 // writeKeySummary writes one line that says whether a key is denied, and why.
 func (p *Printer) writeKeySummary(k *operate.Key) {
+	subject := k.Key
+	if k.AskedTier != "" {
+		subject = "If its next check names tier " + k.AskedTier + ", " + k.Key
+	}
 	switch {
 	case k.Reason == "": // the key holds a plain Redis value, not a limit
 		p.printLine("%s: %s", k.Key, k.Why)
+	case k.UnaffordableText() != "":
+		p.printLine("%s has %s. %s", subject, p.describeState(k), k.Why)
 	case k.Allowed:
-		p.printLine("%s %s. %s", k.Key, p.describeState(k), k.Why)
+		p.printLine("%s %s. %s", subject, p.describeState(k), k.Why)
 	default:
-		p.printLine("%s is %s. %s", k.Key, p.describeState(k), k.Why)
+		p.printLine("%s is %s. %s", subject, p.describeState(k), k.Why)
 	}
 }
 

@@ -18,7 +18,8 @@ KEY can be NAME:CALLER. NAME is a policy, a rule or an Envoy domain; write
 @login for a rule if a policy is named login too. CALLER is a key, an address,
 a network, or a value that rules count by, like an API key, which is hashed as
 they hash it. NAME:(plain)=KEY is only the key that an application sends.
-A tier in the name, as in quota@pro:acme, is ignored.
+With a tier in the name, as in quota@pro:acme, stint why answers for that
+tier. A change applies to the key under every tier.
 `
 
 // unblockCommand is `stint unblock KEY`.

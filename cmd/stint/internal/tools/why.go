@@ -39,14 +39,15 @@ func (*whyCommand) Help() string {
 		"it was denied, a revision that has lately changed its policy, and the commands that would let it pass. " +
 		"If several keys contain KEY, it lists them, the recently denied first, and then those that shadow mode would have denied." + `
 
-Exit code 0: the key is allowed now, which includes an unused key and a key in shadow mode. 1:
-the key is denied, or one of several matching keys is. 2: the key is unknown, the server or a
-shard does not respond, the server does not remember the time of --at or cannot ask a node
-about it, or the options are wrong.
+Exit code 0: a request of one unit is allowed now, which includes an unused key and a key in
+shadow mode. 1: the key is denied, or one of several matching keys is. 2: the key is unknown, the
+server or a shard does not respond, the server does not remember the time of --at or cannot ask
+a node about it, or the options are wrong.
 ` + keyHelp + `
 Examples:
   stint why acme                 a customer reports errors with status 429
   stint why acme --at 01:40      was the customer denied last night?
+  stint why quota@pro:acme       would an upgrade to the tier pro help?
   stint why api:203.0.113.9      the counters and override of an address
 `
 }
@@ -182,7 +183,7 @@ const maxListedKeys = 20
 // the list is complete.
 func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err error) {
 	ctx := context.Background()
-	whole, err := operate.Look(ctx, o, w.Name)
+	whole, err := operate.LookUnderTier(ctx, o, w.Name)
 	var malformed error
 	if errors.Is(err, operate.ErrAddress) || errors.Is(err, operate.Error("NOPERM No permissions to access a key")) { // the name may still be a substring of other keys
 		malformed = err
@@ -209,8 +210,8 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	for _, match := range matches[:min(len(matches), maxListedKeys)] {
 		k, err := look(ctx, o, match.Key)
 		mayBeShadowed := shadowLeft && len(matches) > 1 && !match.Refused && match.DeniedMs == 0
-		if err == nil && (mayBeShadowed || (!k.Known() && k.Policy == "") || (!k.Allowed && match.DeniedMs == 0)) {
-			k, err = operate.Look(ctx, o, match.Key) // the full lookup shows whether the key was denied, passed in shadow mode, or was checked at all
+		if err == nil && (mayBeShadowed || (!k.Known() && k.Policy == "") || k.Allowed == (match.DeniedMs > 0)) {
+			k, err = operate.Look(ctx, o, match.Key) // the full lookup shows whether and at what cost the key was denied, passed in shadow mode, or was checked at all
 		}
 		if err != nil {
 			return nil, false, err

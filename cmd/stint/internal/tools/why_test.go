@@ -47,3 +47,29 @@ func TestWhyRejectsAnImpossibleKey(t *testing.T) {
 	}
 	d.want("why api:"+apiKey, "passes", "exit 0")
 }
+
+func TestWhyNamesTheCostThatAKeyCannotAfford(t *testing.T) {
+	d := newDesk(t, "POLICY SET quota calendar-window 1000 month", "POLICY SET api 100 1/s", "LIMIT quota acme 970", "LIMIT api acme")
+	d.want("call LIMITALL api acme 50 quota acme 50", "exit 3")
+	d.want("why quota:acme", "!passes now", "  00:00  Denied once at a cost of 50, limit reached, told to wait 22 days\n", "exit 0",
+		"quota:acme has too little left for a cost of 50. 30 of 1,000 are left. Its last denied request cost 50, and would now be told to wait 22 days.\n")
+	d.want("why quota:acme --json", `"allowed": true`, `"unaffordable_cost": 50`, `"cost": 50`)
+	d.want("why acme", "quota:acme  too little left for a cost of 50: 30 of 1,000 are left; last denied", "api:acme    passes now: 99 of 100 are left\n")
+	d.want("why api:acme", "passes now", "!cost")
+	d.want("grant quota:acme 10 --id a", "too little left for a cost of 50")
+	d.want("grant quota:acme 10 --id b", "passes now")
+}
+
+func TestWhyAnswersForTheTierThatIsTyped(t *testing.T) {
+	d := newDesk(t, "POLICY SET quota calendar-window 1000 month TIER pro 100000", "LIMIT quota acme 1000", "LIMIT quota@pro big 5000")
+	d.want("call LIMIT quota acme 50", "exit 3")
+	d.want("why quota:acme", "quota:acme is denied until", "exit 1")
+	d.want("why quota@pro:acme", "If its next check names tier pro, quota:acme passes now. 99,000 of 100,000 are left.\n",
+		"Limit of policy quota, tier pro: 100,000 a month.", "!Warning", "!What you can do", "exit 0")
+	d.want("why quota@pro:acme --json", `"tier": "pro"`, `"asked_tier": "pro"`, "!tier_unknown")
+	d.want("why quota@pro:big", "!If its next", "95,000 of 100,000", "What you can do", "exit 0")
+	d.want("why quota@por:big", "If its next check names tier por, quota:big is denied until", "Policy quota has no tier por.", "exit 1")
+	d.want("grant quota@pro:acme 5 --id a", "5 of 1,005 are left") // a change reports the key as it is
+	d.want("override quota:acme 1 month", "exit 0")
+	d.want("why quota@pro:acme", "Tier pro makes no difference while an override sets the key's limit.", "!If its next")
+}
