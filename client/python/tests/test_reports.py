@@ -66,7 +66,7 @@ class Simulation:
     def close(self) -> None:
         pass
 
-    discard_if_closed = close
+    discard_if_closed = end_backoff = close
 
     def round_trip(self, commands: list[Any]) -> list[tuple[Any, bool]]:
         replies: list[Any] = []

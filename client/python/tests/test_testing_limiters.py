@@ -221,6 +221,17 @@ def test_a_stream_of_an_earlier_test_is_not_billed_in_the_next(server: Server) -
     assert (period.start, period.used, unsettled) == (datetime(2030, 1, 1, tzinfo=UTC), 0, [])
 
 
+async def test_a_stream_that_outlasts_its_ttl_is_billed_its_latest_count(server: Server) -> None:
+    with stint.Limiter(server.url) as limiter:
+        stream = limiter.open("tokens", "k", 500, ttl=60).meter([7, 8, 9], int)
+        next(stream)
+        server.advance(30)
+        next(stream)
+        server.advance(60)
+        await until(lambda: limiter.usage("tokens", "k")[0].used != 500)  # the server settles it in the background
+        assert limiter.usage("tokens", "k")[0].used == 15
+
+
 async def test_advance_wakes_a_waiter(limiter_class: Any, server: Server) -> None:
     async with limiter_class(server.url) as limiter:
         await limiter.limit("bucket", "k", 2)

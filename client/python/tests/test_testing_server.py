@@ -144,17 +144,27 @@ def test_a_failed_start_quotes_the_server(tmp_path: Path) -> None:
         Server(policies=tmp_path / "policies.yaml").start()
 
 
+def test_the_exit_closes_the_server_without_a_warning() -> None:
+    command = [sys.executable, "-W", "error", "-c", "from stint.testing import Server; server = Server().start()"]
+    assert subprocess.check_output(command, stderr=subprocess.STDOUT, timeout=60) == b""
+
+
 FORGETFUL = """
-import sys
+import os, sys
 from stint.testing import Server
 
-print(Server().start().url, "pytest" in sys.modules, flush=True)
+server = Server().start()
+if os.fork() == 0:
+    sys.exit()
+os.wait()
+print(server.url, "pytest" in sys.modules, flush=True)
 input()
 """
 
 
 @pytest.mark.parametrize("end", ["kill", "exit"])
 def test_the_server_ends_with_the_test_process(end: str) -> None:
+    """It does not end with a forked child."""
     command = [sys.executable, "-c", FORGETFUL]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as run:
         url, imports_pytest = run.stdout.readline().split()

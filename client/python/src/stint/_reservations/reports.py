@@ -97,6 +97,7 @@ class ReportSender:
         """Starts a round now. Reports of reservations that have ended are given up after it."""
         if self._worker.running:
             self._linger_until = -math.inf
+            self._pipeline.end_backoff()
             self._flush_until = self._clock() + FLUSH_TIMEOUT
             self._worker.wake()
 

@@ -78,6 +78,9 @@ class AccountScheduler:
         """Returns the accounts whose streams have ended and are not settled yet, as while a source is being closed."""
         return {account for account in self._accounts.copy() if account.is_ending} if self._worker.running else set()
 
+    def flush_reports(self) -> None:
+        self.reports.flush()
+
     def is_flushing_reports(self) -> bool:
         return self.reports.is_flushing()
 

@@ -1,5 +1,6 @@
 """A real stint server for an application's tests, with any test framework."""
 
+import atexit
 import contextlib
 import math
 import os
@@ -54,13 +55,15 @@ class Server:
             self._process = ServerProcess(self._options)
             self._fixture = Fixture()
             fixtures.update(dict.fromkeys(_list_addresses(self._process), self._fixture))
+            atexit.register(self.close)
         return self
 
     def close(self) -> None:
-        """Stops the server, unless it has stopped."""
+        """Stops the server, unless it has stopped. A forked child leaves it running."""
         process = self._process
-        if process is None:
+        if process is None or process.owner_pid != os.getpid():
             return
+        atexit.unregister(self.close)
         try:
             with contextlib.suppress(StintError):  # the server has ended already
                 self._end_outage()
@@ -102,6 +105,7 @@ class Server:
             raise ValueError(f"advance({when!r}) would turn the clock back from {shown}: only reset() does that")
         if not self._in_outage:
             _limiters.await_backlogs(self._fixture)
+            _limiters.send_reports(self._fixture)
         try:
             process.send(b"DEBUG", b"CLOCK", now + step)
         except InvalidRequest as error:

@@ -27,6 +27,14 @@ def await_backlogs(fixture: Fixture) -> None:
             time.sleep(POLL_INTERVAL)
 
 
+def send_reports(fixture: Fixture) -> None:
+    """Reports the counts of open streams now. A step of the clock may expire their receipts, which bills the counts."""
+    for backlog in _list_backlogs(fixture):
+        backlog.scheduler.flush_reports()
+        while backlog.scheduler.is_flushing_reports():
+            time.sleep(POLL_INTERVAL)
+
+
 def empty_backlogs(fixture: Fixture) -> None:
     """Also settles the open streams and gives up what cannot be sent, as `close` does."""
     began = clock()

@@ -32,6 +32,7 @@ class ServerProcess:
         program = shutil.which("stint")
         if program is None:
             raise StintError(NOT_INSTALLED)
+        self.owner_pid = os.getpid()
         self._lock = threading.Lock()  # keeps each reply with its command
         with contextlib.ExitStack() as cleanup:
             child = subprocess.Popen(
