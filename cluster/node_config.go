@@ -32,6 +32,8 @@ type Config struct {
 	// Rights rebuilds a forwarded request's ACL from the user name and the output of store.Rights.String. If it is
 	// nil, forwarded requests that carry a user are rejected.
 	Rights func(user, rules string) (store.Rights, error)
+	// RejectedLogins, if not nil, returns this node's reply to store.Query.Logins.
+	RejectedLogins func() []store.RejectedLogins
 
 	// Lookup returns the command number for the arguments of a forwarded request. SlowRead reports whether a
 	// command is read-only and may take a long time.

@@ -83,6 +83,9 @@ func withShardPrefix(shard int, c store.NodeCounts) store.NodeCounts {
 func (g *Group) localStats(q *store.Query) store.NodeCounts {
 	c := q.Answer(g.cfg.Keyspace, g.Now())
 	c.Node = g.cfg.NodeID
+	if q.Logins && g.cfg.RejectedLogins != nil {
+		c.Logins = g.cfg.RejectedLogins()
+	}
 	return c
 }
 

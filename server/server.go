@@ -227,6 +227,7 @@ func New(cfg Config) (*Server, error) {
 	s.info.Slowlog.From.Store(cfg.SlowerThan.Microseconds())
 	s.info.Latency.From.Store(cfg.LatencyThreshold.Milliseconds())
 	asker := &s.info.Asker
+	asker.Wiring.Rejections = &s.info.Users.Rejections
 	asker.UnknownTiers = cmp.Or(cfg.UnknownTiers, new(check.UnknownTiers))
 	asker.Errors.UnknownPolicies = cmp.Or(cfg.UnknownPolicies, new(check.UnknownPolicies))
 	localStore := local.New(cfg.Keyspace, s.clock, &command.Executor{

@@ -22,6 +22,30 @@ type Query struct {
 	Used bool `json:",omitempty"` // omit policies whose counts are all zero
 
 	EraseTraces []byte `json:",omitempty"` // a key for engine.Keyspace.EraseTraces
+
+	Logins bool `json:",omitempty"` // return NodeCounts.Logins, which Answer leaves to its caller
+}
+
+// LoginKind says what a client has tried to log in as.
+type LoginKind string
+
+// The kinds of logins. INFO shows these values.
+const (
+	LoginOfUser        LoginKind = "user"
+	LoginOfUnknownUser LoginKind = "unknown_user"
+	LoginByToken       LoginKind = "token" // over HTTP or gRPC
+)
+
+// Login identifies who has tried to log in.
+type Login struct {
+	Kind LoginKind
+	User string // set only for LoginOfUser
+}
+
+// RejectedLogins counts the rejections of a Login in the last minute.
+type RejectedLogins struct {
+	Login
+	Count int64
 }
 
 // NodeCounts holds one node's statistics, or the error that prevented its reply.
@@ -37,6 +61,8 @@ type NodeCounts struct {
 	Since    int64             // Refusals and Found are complete after this time, unix ns
 
 	ErasedTraces bool `json:",omitempty"` // the node has understood Query.EraseTraces, which older releases ignore
+
+	Logins []RejectedLogins `json:",omitempty"`
 }
 
 // Answer returns this process's statistics for the query. now is in unix ns, on the clock that decisions use.

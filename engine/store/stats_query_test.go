@@ -16,7 +16,7 @@ func TestNodesOfOtherVersionsReadTheCounts(t *testing.T) {
 		v    any
 		want string
 	}{
-		{Query{true, 1, 2, true, 3, []byte("k"), []byte("p"), true, []byte("k")}, `{"Policies":true,"DB":1,"Top":2,"Denied":true,"Refusals":3,"Key":"aw==","Part":"cA==","Used":true,"EraseTraces":"aw=="}`},
+		{Query{true, 1, 2, true, 3, []byte("k"), []byte("p"), true, []byte("k"), true}, `{"Policies":true,"DB":1,"Top":2,"Denied":true,"Refusals":3,"Key":"aw==","Part":"cA==","Used":true,"EraseTraces":"aw==","Logins":true}`},
 		{NodeCounts{
 			Node:     "n1",
 			Policies: []engine.PolicyStats{{Name: "p", Allowed: 1, Refused: 2, Reduced: 3, Banned: 4, Shadowed: 5, Units: 6, Near: 7, Bans: 8}},
@@ -25,8 +25,9 @@ func TestNodesOfOtherVersionsReadTheCounts(t *testing.T) {
 			Refusals: []engine.Refusals{{Minute: 1, Refused: 2, Reason: policy.ReasonQuota, WaitMs: 3, Cost: 50}},
 			Found:    []engine.Refused{{Key: []byte("k"), Minute: 5, Refused: 6, Reason: policy.ReasonBanned, WaitMs: 7}},
 			Since:    4,
+			Logins:   []RejectedLogins{{Kind: LoginOfUser, User: "u", Count: 8}},
 		}, `{"Node":"n1","Policies":[{"Name":"p","Allowed":1,"Refused":2,"Reduced":3,"Banned":4,"Shadowed":5,"Units":6,"Near":7,"Bans":8}],` +
-			`"Unnamed":[1,2],"Top":[{"Key":"aw==","Estimate":1,"Bound":2}],"Refusals":[{"Minute":1,"Refused":2,"Reason":2,"WaitMs":3,"Cost":50}],"Found":[{"Key":"aw==","Minute":5,"Refused":6,"Reason":4,"WaitMs":7}],"Since":4}`},
+			`"Unnamed":[1,2],"Top":[{"Key":"aw==","Estimate":1,"Bound":2}],"Refusals":[{"Minute":1,"Refused":2,"Reason":2,"WaitMs":3,"Cost":50}],"Found":[{"Key":"aw==","Minute":5,"Refused":6,"Reason":4,"WaitMs":7}],"Since":4,"Logins":[{"Kind":"user","User":"u","Count":8}]}`},
 	} {
 		if got, err := json.Marshal(c.v); err != nil || string(got) != c.want {
 			t.Errorf("%s, %v\nwant %s", got, err, c.want)

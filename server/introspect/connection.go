@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/resp"
@@ -183,6 +184,7 @@ func (s *Server) runAuth(c *command.ConnCtx) {
 		user, password = c.Args[1], c.Args[2]
 	} else if s.Users.Open() {
 		// Report an error, because the client wrongly assumes that the server has a password.
+		s.Users.Rejections.Add(store.Login{Kind: store.LoginOfUser, User: acl.Default})
 		c.W.Error(command.ErrNoPassword)
 		return
 	}

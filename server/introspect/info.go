@@ -31,27 +31,36 @@ func (s *Server) infoCommands() []command.Command {
 	}}
 }
 
-// infoSections lists the sections of INFO in order. As in Redis, the per-command sections are opt-in: they appear
-// only if requested by name or with "all".
+// infoScope says which requests include a section of INFO, apart from those that name it.
+type infoScope int
+
+const (
+	inDefault  infoScope = iota
+	inAll                // as in Redis, for the per-command sections
+	onlyByName           // the section queries every node, which the exporters that poll INFO all must not cause
+)
+
+// infoSections lists the sections of INFO in order.
 var infoSections = []struct {
 	title string
-	optIn bool
+	scope infoScope
 	write func(*infoWriter, *Server)
 }{
-	{"Server", false, writeServerInfo},
-	{"Clients", false, writeClientsInfo},
-	{"Memory", false, writeMemoryInfo},
-	{"Persistence", false, writePersistenceInfo},
-	{"Stats", false, writeStatsInfo},
-	{"Replication", false, writeReplicationInfo},
-	{"CPU", false, writeCPUInfo},
-	{"TLS", false, writeTLSInfo},
-	{"Errorstats", false, writeErrorStats},
-	{"Commandstats", true, writeCommandStats},
-	{"Latencystats", true, writeLatencyStats},
-	{"Cluster", false, writeClusterInfo},
-	{"Revision", false, writeRevisionInfo},
-	{"Keyspace", false, writeKeyspaceInfo},
+	{"Server", inDefault, writeServerInfo},
+	{"Clients", inDefault, writeClientsInfo},
+	{"Memory", inDefault, writeMemoryInfo},
+	{"Persistence", inDefault, writePersistenceInfo},
+	{"Stats", inDefault, writeStatsInfo},
+	{"Replication", inDefault, writeReplicationInfo},
+	{"CPU", inDefault, writeCPUInfo},
+	{"TLS", inDefault, writeTLSInfo},
+	{"Errorstats", inDefault, writeErrorStats},
+	{"Commandstats", inAll, writeCommandStats},
+	{"Latencystats", inAll, writeLatencyStats},
+	{"Cluster", inDefault, writeClusterInfo},
+	{"Revision", inDefault, writeRevisionInfo},
+	{"Keyspace", inDefault, writeKeyspaceInfo},
+	{"Logins", onlyByName, writeLoginsInfo},
 }
 
 // infoWriter collects the lines of INFO.
@@ -101,7 +110,7 @@ func (w *infoWriter) writeField(name string, value any) {
 }
 
 // Info returns the INFO text for the given sections, whose names are case-insensitive. "all" and "everything"
-// select every section. "default", or no name, selects all but the per-command sections.
+// select every section but Logins. "default", or no name, also omits the per-command sections.
 func (s *Server) Info(sections [][]byte) string { return s.formatInfo(sections, false) }
 
 func (s *Server) formatInfo(sections [][]byte, clusterPort bool) string {
@@ -112,7 +121,7 @@ func (s *Server) formatInfo(sections [][]byte, clusterPort bool) string {
 	}
 	w := infoWriter{clusterPort: clusterPort}
 	for _, section := range infoSections {
-		wanted := all || (defaults && !section.optIn)
+		wanted := (all && section.scope <= inAll) || (defaults && section.scope == inDefault)
 		for i := 0; !wanted && i < len(sections); i++ {
 			wanted = command.EqualFold(sections[i], section.title)
 		}

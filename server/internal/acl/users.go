@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/credential"
 )
 
 // Users holds the users of one server. Set the exported fields before the first connection. After that, it is safe
@@ -26,7 +27,8 @@ type Users struct {
 	// Replaced, if not nil, is called by Use with the previous set of users.
 	Replaced func(old *Set)
 
-	Log Log
+	Log        Log
+	Rejections credential.Rejections // for stint status
 
 	table     *command.Table
 	catalog   []commandInfo
@@ -164,6 +166,11 @@ func (us *Users) Login(name, password []byte, source string, by Client) (*User, 
 	if err == nil {
 		return u, nil
 	}
+	login := store.Login{Kind: store.LoginOfUnknownUser}
+	if configured := us.Current().Find(string(name)); configured != nil {
+		login = store.Login{Kind: store.LoginOfUser, User: configured.Name}
+	}
+	us.Rejections.Add(login)
 	us.Log.recordAndWarn(&Denial{NoLogin, "AUTH", string(name[:min(len(name), maxName)])}, TopLevel, by, u != nil)
 	return nil, err
 }

@@ -6,6 +6,9 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/credential"
 )
 
 // WiringCause is a way in which a gateway is misconfigured.
@@ -91,6 +94,8 @@ const warnInterval = time.Minute
 // address or token would otherwise turn all limits off unnoticed. The zero value is ready, and safe for concurrent
 // use.
 type WiringErrors struct {
+	Rejections *credential.Rejections // if not nil, also counts the wrong tokens
+
 	byCause [numWiringCauses]struct {
 		count  atomic.Int64
 		warned lastWarning
@@ -115,6 +120,9 @@ func (w *lastWarning) claim() bool {
 func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
 	counter := &e.byCause[c]
 	n := counter.count.Add(1)
+	if e.Rejections != nil && (c == WiringWrongToken || c == WiringEnvoyWrongToken) {
+		e.Rejections.Add(store.Login{Kind: store.LoginByToken})
+	}
 	if counter.warned.claim() {
 		log.With("cause", wiringCauses[c].label, "count", n).Warn(wiringCauses[c].warning, args...)
 	}

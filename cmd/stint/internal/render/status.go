@@ -42,6 +42,8 @@ type Status struct {
 	Revision *Revision `json:"revision,omitempty"` // the revision in force
 	Drift    []Drift   `json:"drift,omitempty"`    // findings that are problems also appear in Problems
 
+	RejectedLogins []RejectedLogins `json:"rejected_logins,omitempty"` // on all nodes; not set with --alive
+
 	Rate *Rate       `json:"rate,omitempty"` // set only with --for
 	Info health.Info `json:"info,omitempty"` // every field of INFO
 }
@@ -117,6 +119,9 @@ func (r *Status) Text() string {
 	}
 	if i["stint_version"] == "" {
 		return b.String()
+	}
+	for _, l := range r.RejectedLogins {
+		row("note", "%s", l.Text)
 	}
 	row("up", "%s, process %s", i.Span("uptime_in_seconds", time.Second), i["process_id"])
 	row("clients", "%d of at most %d", i.Number("connected_clients"), i.Number("maxclients"))

@@ -47,7 +47,9 @@ Problems of the configuration: a rule lacks its policy, a node's file is invalid
 files or users have differed from the others' for 5 minutes.
 
 Problems of billing: usage has a gap, a file has dropped a history, histories will outgrow the
-memory, or Envoy reports costs that are not charged.`
+memory, or Envoy reports costs that are not charged.
+
+The last minute's rejected logins on all nodes are noted by user, but are no problem.`
 }
 
 // Validate checks the command-line values after parsing.
@@ -126,7 +128,17 @@ func (c *statusCommand) fetchStatus(stderr io.Writer) (r *render.Status, skipped
 	if c.For > 0 {
 		r.Measure(health.Parse(first), r.Info)
 	}
+	if !c.Alive { // a liveness probe must not wait for other nodes
+		r.NoteRejectedLogins(c.fetchLogins(q))
+	}
 	return r, skipped, nil
+}
+
+// fetchLogins returns the section Logins of INFO. It is empty after an error, which must not change the verdict.
+func (c *statusCommand) fetchLogins(q *respClient) health.Info {
+	_ = q.nc.SetDeadline(time.Now().Add(c.Timeout))
+	text, _ := q.callString("INFO", "logins")
+	return health.Parse(text)
 }
 
 // statusFromError returns the report for a server that is unreachable or has replied with an error.
