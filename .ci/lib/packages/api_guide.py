@@ -1,4 +1,5 @@
 """Follows docs/guides/api-limits.md in one language: first its commands with one server, then that server's crash, and then a leader's crash.
+The page's tests must pass, and must fail once the limit is wrong.
 
 Only this differs from what a reader does: the ports are free ones, the Python and Node packages are installed already, and the servers'
 clock stands still. For the cluster, the program also gets more users, and an export that fails on demand and otherwise never ends.
@@ -13,6 +14,7 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
+from itertools import pairwise
 from typing import NamedTuple
 from urllib.request import Request, urlopen
 
@@ -25,7 +27,7 @@ from .pages import Block, read_blocks
 from .scene import Scene, expect
 
 PAGE = "docs/guides/api-limits.md"
-STILL_CLOCK = "--debug-clock", "1893501059000000000"  # late in a minute, because a refund dates its charge by the real time that has passed
+STILL_CLOCK = "--debug-clock", "1893456000000000000"
 USER_LIMIT, PRO_LIMIT, ORG_LIMIT, EXPORT_LIMIT = 100, 500, 1000, 5
 REQUESTS_SHOWN = 120  # that the page sends for each user
 COLLEAGUES = [f"colleague-{i}" for i in range(11)]  # each is its own API key; together they could exceed ORG_LIMIT
@@ -79,7 +81,7 @@ class Reader:
         self.language, self.scene = language, scene
         self.ports = {documented: free_port() for documented in ("6380", "6381", "6390", "6391", "6392", "6393", "8000")}
         self.blocks = [block._replace(code=self.localize(block.code)) for block in read_blocks(PAGE)]
-        self.program, self.cluster_line = (block for block in self.blocks if block.language == language.fence)
+        self.program, *self.later_code = (block for block in self.blocks if block.language == language.fence)
         for block in self.blocks:
             if block.file:
                 (scene.directory / block.file).write_text(block.code)
@@ -103,13 +105,16 @@ class Reader:
         port = self.ports["6390"]
         return self.scene.serve(port, STINT, *options, "--addr", f"127.0.0.1:{port}", "--log-level", "warn", *STILL_CLOCK)
 
-    def start_program(self) -> subprocess.Popen[bytes]:
-        return self.scene.serve(self.ports["8000"], *shlex.split(build_program(self.scene, self.next_block(self.program).code)))
+    def start_program(self, *variables: str) -> subprocess.Popen[bytes]:
+        return self.scene.serve(self.ports["8000"], "env", *variables, *shlex.split(build_program(self.scene, self.next_block(self.program).code)))
+
+    def run_shell(self, commands: str) -> subprocess.CompletedProcess[str]:
+        env = os.environ | {"PATH": f"{STINT.parent}:{os.environ['PATH']}", "STINT_ADDR": f"127.0.0.1:{self.ports['6390']}"}
+        return subprocess.run(["sh", "-ec", commands], cwd=self.scene.directory, env=env, stdout=subprocess.PIPE, stderr=self.scene.log,
+                              text=True, timeout=DEADLINE, check=False)
 
     def compare_output(self, command: Block) -> None:
-        env = os.environ | {"PATH": f"{STINT.parent}:{os.environ['PATH']}", "STINT_ADDR": f"127.0.0.1:{self.ports['6390']}"}
-        done = subprocess.run(["sh", "-ec", command.code], cwd=self.scene.directory, env=env, stdout=subprocess.PIPE, stderr=self.scene.log,
-                              text=True, timeout=DEADLINE, check=False)
+        done = self.run_shell(command.code)
         shown = self.next_block(command).code
         if not matches(done.stdout, shown, ordered=True):
             raise Failure(f"{command.code}prints\n{done.stdout}but the page has\n{shown}")
@@ -127,7 +132,7 @@ class Reader:
 def follow_commands(reader: Reader) -> subprocess.Popen[bytes]:
     """Returns the program, which is still running."""
     port = reader.ports["6390"]
-    apply, *commands = (block for block in reader.blocks if block.language == "sh" and reader.next_block(block).language == "text")
+    apply, *commands = (block for block, output in pairwise(reader.blocks) if (block.language, output.language) == ("sh", "text"))
     reader.compare_output(apply)
     program = reader.start_program()
     expect("the status for a wrong API key", reader.fetch_status("wrong"), 401)
@@ -141,6 +146,18 @@ def follow_commands(reader: Reader) -> subprocess.Popen[bytes]:
     with urlopen(visit, timeout=DEADLINE) as admin_ui:
         expect("the type of the admin UI's page", admin_ui.headers.get_content_type(), "text/html")
     return program
+
+
+def run_tests(reader: Reader) -> None:
+    tests = reader.later_code[-1]
+    command = reader.next_block(tests).code.splitlines()[-1]
+    policies = reader.scene.directory / "policies.yaml"
+    original = policies.read_text()
+    for limit in USER_LIMIT + 1, USER_LIMIT:
+        policies.write_text(replace_once(f"limit: {USER_LIMIT},", f"limit: {limit},", original))
+        done = reader.run_shell(command)
+        if (done.returncode == 0) != (limit == USER_LIMIT):
+            raise Failure(f"with a limit of {limit}, {command} exits with {done.returncode}:\n{done.stdout}")
 
 
 def edit_limit(reader: Reader) -> None:
@@ -184,11 +201,13 @@ def start_cluster(reader: Reader) -> Callable[[], None]:
 
 def start_cluster_program(reader: Reader) -> None:
     language, code = reader.language, reader.program.code
-    code = replace_once(rf"(?m)^.*localhost:{reader.ports['6390']}.*\n", reader.cluster_line.code, code)
+    variables = re.findall(r"`(LIMITER_URL=.*?)`", reader.localize((ROOT / PAGE).read_text()))
+    if language.fence == "go":
+        code = replace_once(rf"(?m)^.*localhost:{reader.ports['6390']}.*\n", reader.later_code[0].code, code)
     code = add_accounts(language, code, dict.fromkeys(COLLEAGUES, "acme"))
     code = replace_export(code, language.export)
     (reader.scene.directory / str(reader.program.file)).write_text(code)
-    reader.start_program()
+    reader.start_program(*variables)
 
 
 def crash_leader(reader: Reader) -> None:
@@ -222,6 +241,8 @@ def check(name: str, workspace: Workspace, scene: Scene) -> None:
     reader = Reader(LANGUAGES[name], scene)
     server = reader.start_server()
     program = follow_commands(reader)
+    if name != "Go":
+        run_tests(reader)
     edit_limit(reader)
     crash_server(reader, server)
     program.kill()

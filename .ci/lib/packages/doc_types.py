@@ -2,7 +2,7 @@
 
 Each block becomes a file that has its page's name and line numbers. Many are excerpts: the names that they share, such as limiter,
 get their types here and in excerpts.d.ts, and any other undefined name is the reader's. Parameters need no annotations.
-The check Next.js covers the TypeScript.
+The check Next.js covers the TypeScript, and the guide- checks run the files of tests.
 """
 
 import re
@@ -32,7 +32,7 @@ def find_programs(language: str) -> Iterator[tuple[str, Block]]:
     for pattern in PAGES:
         for path in sorted(ROOT.glob(pattern)):
             page = str(path.relative_to(ROOT))
-            yield from ((page, block) for block in read_blocks(page) if block.language == language)
+            yield from ((page, block) for block in read_blocks(page) if block.language == language and "test" not in (block.file or ""))
 
 
 def write_program(scene: Scene, page: str, block: Block, suffix: str, declarations: str) -> str:

@@ -4,42 +4,10 @@ package e2e
 
 import (
 	"os"
-	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
-	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
-
-// TestDocumentedLimitTests runs the script of docs/operate/configuration.md#testing-your-limits-in-your-own-ci.
-// The test case runs twice on one server, as in a user's suite, and must fail if the burst or the rate is wrong.
-func TestDocumentedLimitTests(t *testing.T) {
-	t.Parallel()
-	const page = "docs/operate/configuration.md"
-	policies := regexp.MustCompile("# policies.yaml[^`]*").FindString(document(t, page))
-	all := blocks(t, page)
-	setup := all[0][2]
-	testCase := all[1][2]
-	for bucket, wantPass := range map[string]bool{
-		"capacity: 50, rate: 100/m": true,
-		"capacity: 51, rate: 100/m": false,
-		"capacity: 49, rate: 100/m": false,
-		"capacity: 50, rate: 99/m":  false,
-	} {
-		cmd := script(t, setup+testCase+testCase, "0", append(harness.Environ(), "STINT_ADDR="+testnet.Addr(t), pathToServer(t)))
-		cmd.Dir = t.TempDir()
-		edited := strings.Replace(policies, "capacity: 50, rate: 100/m", bucket, 1)
-		if err := os.WriteFile(filepath.Join(cmd.Dir, "policies.yaml"), []byte(edited), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		out, err := cmd.CombinedOutput()
-		if passed := err == nil; passed != wantPass {
-			t.Errorf("with %s, the script passed: %v, want %v\n%s", bucket, passed, wantPass, out)
-		}
-	}
-}
 
 // TestDocumentedDebugReset checks what docs/reference/commands.md#testing says of the clock and of DEBUG RESET.
 func TestDocumentedDebugReset(t *testing.T) {
