@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/duereports"
+	"github.com/stint-dev/stint/server/introspect"
 )
 
 // settleReportsEvery is the interval at which the leader looks for due reports.
@@ -52,6 +53,18 @@ func (s *Server) settleDueReports(ctx context.Context) (first error) {
 		first = cmp.Or(first, err)
 	}
 	return first
+}
+
+// settlingDebugger makes DEBUG CLOCK settle the reports that its step has made due, so that a test reads the final
+// bill without waiting for settleReports.
+type settlingDebugger struct {
+	introspect.Debugger
+	server *Server
+}
+
+func (d settlingDebugger) FreezeClock(ns int64) {
+	d.Debugger.FreezeClock(ns)
+	_ = d.server.settleDueReports(context.Background()) // settleReports retries, and logs the error
 }
 
 // shardLeader is the part of a Raft group that background jobs need in order to change the keys of its shard.

@@ -291,7 +291,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.info.Password.Set([]byte(cfg.Password))
 	if cfg.Debug {
-		s.info.Debug, s.info.SetOutage = localStore, s.setOutage
+		s.info.Debug, s.info.SetOutage = settlingDebugger{localStore, s}, s.setOutage
 		if cfg.Cluster != nil {
 			s.info.Debug = cfg.Cluster
 		}

@@ -18,3 +18,9 @@ func TestARefundIsWholeUnderAStoppedClock(t *testing.T) {
 		w.expect("LIMIT p k 10\nDEBUG CLOCK +62d\nDEBUG CLOCK +0s\nLIMIT p k 10\nREFUND p:k 10 AGE 62d OF 10", `.* \| \[1 10 0 [^|]*`)
 	}
 }
+
+func TestAStepOfTheClockSettlesExpiredStreams(t *testing.T) {
+	w := loginAs(t, start(t, Config{EnableDebugCommand: true, DebugClock: new(int64(1893456000e9))}), "")
+	w.expect("POLICY SET p calendar-window 1000 month\nLIMIT p k 500 ID a TTL 1m\nSETTLE p:k a 7 REPORT", `OK \| \[1 1000 500 .* \| 1`)
+	w.expect("DEBUG CLOCK +2m\nLIMIT p k 0", `OK \| \[1 1000 993 .*`)
+}
