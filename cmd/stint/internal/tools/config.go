@@ -27,7 +27,7 @@ type configCommand struct {
 	Args   []string `arg:"" optional:"" stdin:"" name:"[n|file…]" help:"For show and rollback, a revision. For diff, one or two revisions, or files."`
 
 	Kind     string `help:"With show: only the text of this document, as stint apply takes it: policies, rules or envoy-rules." placeholder:"KIND"`
-	ExitCode bool   `help:"With diff: exit with 1 if there is a difference, and with 2 on a failure."`
+	ExitCode bool   `help:"With diff: exit with 1 if a policy or rule differs, and with 2 on a failure."`
 	Changing
 	Operator
 
@@ -101,9 +101,10 @@ func (c *configCommand) FailureCode(usual int) int {
 	return usual
 }
 
-// exitCodeOf returns the exit code of a diff.
+// exitCodeOf returns the exit code of a diff. d.Changed would not do: it also lists a file that equals the one that
+// the nodes were started with, because applying it makes a revision.
 func (c *configCommand) exitCodeOf(d *render.Comparison) int {
-	if c.ExitCode && len(d.Changed) > 0 {
+	if c.ExitCode && len(d.Changes) > 0 {
 		return diffDiffers
 	}
 	return diffSame

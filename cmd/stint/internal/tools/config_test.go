@@ -1,14 +1,17 @@
 package tools
 
 import (
+	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 func TestDiffHasTheExitCodesOfADriftCheck(t *testing.T) {
@@ -49,4 +52,20 @@ func TestDiffHasTheExitCodesOfADriftCheck(t *testing.T) {
 	if code := g.Run(&cli.Process{Args: []string{"config", "diff", "--exit-code"}, Stderr: io.Discard}); code != diffFailed {
 		t.Errorf("exit code %d if the process cannot start its work", code)
 	}
+}
+
+func TestTheFileThatAServerWasStartedWithIsNoDrift(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "policies.yaml")
+	if err := os.WriteFile(path, []byte("policies: {api: {token-bucket: {capacity: 5, rate: 1/s}}}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := embedded.Start(t.Context(), embedded.Config{
+		Addrs: []string{"127.0.0.1:0"}, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler), PoliciesFile: path,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Shutdown(context.Background()) })
+	d := &desk{t: t, addr: s.Addrs().Redis[0].String()}
+	d.want("config diff --exit-code "+path, "every limit stays as it is", "exit 0")
 }
