@@ -20,6 +20,10 @@ func TestStatusNotesTheRejectedLoginsOfAllNodes(t *testing.T) {
 		c := b.startShards([]int{3, 1}, func(_ int, n *node) { n.Config.ACLFile = users })
 		first, second := c.shard(1).nodes, c.shard(2).nodes
 		s := b.shell(first[0])
+		b.Eventually("the new shard has caught up", func() bool {
+			code, _, _ := s.run("status")
+			return code == 0
+		})
 		for _, attempt := range []struct {
 			at   *node
 			user string
