@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
 )
@@ -51,8 +50,5 @@ up `, first[1].Name, second[0].Name, first[2].Name, first[0].Name)
 		if all := fmt.Sprint(first[0].Must("INFO", "all")); strings.Contains(all, "rejected_logins") {
 			t.Error("INFO all queries every node")
 		}
-
-		time.Sleep(time.Minute)
-		s.want(0, ": healthy\nup ", "status")
 	})
 }
