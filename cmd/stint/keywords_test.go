@@ -10,7 +10,7 @@ import (
 // TestEveryKeywordIsDescribed fails for an algorithm or a policy option that the admin UI or the documentation leaves
 // out. Neither can be derived from the tables, because each needs a sentence.
 func TestEveryKeywordIsDescribed(t *testing.T) {
-	const ui, doc = "server/page/assets/app.js", "docs/reference/policies.md"
+	const ui, doc = "server/page/assets/limits.js", "docs/reference/policies.md"
 	want := func(file, text string) {
 		if !strings.Contains(readRoot(t, file), text) {
 			t.Errorf("%s lacks %s: describe it beside the others", file, text)
@@ -26,7 +26,7 @@ func TestEveryKeywordIsDescribed(t *testing.T) {
 		if word == "UNIT" {
 			want(ui, "p.unit") // it is part of the limit's own sentence
 		} else {
-			want(ui, "at('"+word+"')")
+			want(ui, "option('"+word+"',")
 		}
 	}
 }

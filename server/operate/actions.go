@@ -64,7 +64,7 @@ func (k *keyInspector) offerBlock(who string) {
 		who = counted.caller + ", which this address counts as,"
 	}
 	k.Actions = append(k.Actions, Action{
-		ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
+		ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until the block ends.",
 		Command: "stint block " + Word(k.spelling()), do: k.newOverrideAction("BLOCK", ""),
 	})
 }
@@ -255,17 +255,25 @@ func (k *keyInspector) offerExemption(who string) {
 	})
 }
 
-// Raise runs the "raise" action with a custom limit and duration. The new limit is a factor, an addition or an
-// absolute limit, written as in Rule.Words. An empty period means no expiry.
-func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
-	if !slices.ContainsFunc(k.Actions, func(a Action) bool { return a.ID == "raise" }) {
+// ActWith runs the action raise, block or exempt with the duration and the note of r, instead of the proposed ones.
+// For a raise, r.Words is a factor, an addition or an absolute limit. The other two ignore it.
+func (k *Key) ActWith(ctx context.Context, s Server, id string, r Rule) error {
+	if !slices.ContainsFunc(k.Actions, func(a Action) bool { return a.ID == id }) {
 		return ErrAction
 	}
-	if strings.IndexAny(to, "0123456789xX+") != 0 { // rejects OPEN, BLOCK and DAY
-		return fmt.Errorf("invalid limit %.40q: want a factor like x3, an addition like +500, or the new limit", to)
+	switch id {
+	case "block":
+		r.Words = []string{"BLOCK"}
+	case "exempt":
+		r.Words = []string{"OPEN"}
+	case "raise":
+		if to := strings.Join(r.Words, " "); strings.IndexAny(to, "0123456789xX+") != 0 { // rejects OPEN, BLOCK and DAY
+			return fmt.Errorf("invalid limit %.40q: want a factor like x3, an addition like +500, or the new limit", to)
+		}
+	default:
+		return ErrAction
 	}
-	raise := Rule{Words: []string{to}, For: period}
-	return runAllSteps(s, func(s Server) error { return k.inspector.applyOverride(ctx, s, raise) })
+	return k.Except(ctx, s, r)
 }
 
 // overrideArgs returns the limit as args of OVERRIDE SET. It omits the billing day, and also the time zone if the

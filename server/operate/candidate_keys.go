@@ -181,6 +181,8 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 		}
 	case t.network.IsValid() || len(t.ruleKeys) > 0 || t.typedTier != "" || t.hasSecretHash() || t.isLiteral:
 		keys = []string{Unescape(t.spelling())}
+	case t.isWholeKey():
+		keys = []string{Unescape(t.spelling())}
 	case parseErr != nil:
 		return parseErr
 	case n.IsValid():
@@ -190,6 +192,7 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 		}
 		keys = distinct(append(known, all...))
 	}
+	f.Cut = f.Cut || len(keys) > maxCounters
 	for _, key := range keys[:min(len(keys), maxCounters)] {
 		k, err := Glance(ctx, s, spellKey(key))
 		if errors.Is(err, Error(errNoKeyPermission)) {
@@ -201,7 +204,7 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 			return found.Key == Escape(k.inspector.exactID()) || (found.Key == Escape(k.inspector.key) && found.Refused != k.Allowed)
 		}
 		if !slices.ContainsFunc(f.Keys, same) {
-			found := FoundKey{Key: k.Key, Refused: !k.Allowed, Unused: !k.Known()}
+			found := FoundKey{Key: k.Key, Refused: !k.Allowed, Unused: !k.Known() && len(k.Periods) < 2}
 			if (k.Type != "" || k.Granted > 0) && !k.inspector.blocked {
 				found.Limit, found.Remaining = k.Limit, k.Remaining
 			}
@@ -209,6 +212,33 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 		}
 	}
 	return nil
+}
+
+// isWholeKey reports whether requests can have exactly the target's key, whether or not one has had it lately.
+func (t *target) isWholeKey() bool {
+	if len(t.forms) == 0 {
+		return t.name != "" && !policy.IsRule(t.name)
+	}
+	lacksValue := strings.HasSuffix(t.caller, "=")
+	return t.isFullKey && t.isBuiltByRule() && !lacksValue
+}
+
+// PoliciesOfCaller returns the policies and rules under which text, taken as a whole caller, has a key that f lacks.
+// A rate limit's key is gone soon after its last request, yet an operator may want to block or raise it.
+func (f *Found) PoliciesOfCaller(ctx context.Context, s Server, text string) (names []string, err error) {
+	caller := unescapeSearchText(text)
+	t, err := resolveKey(ctx, s, caller)
+	isPrefix := strings.HasSuffix(caller, ":") || strings.HasSuffix(caller, "=")
+	if err != nil || t.name != "" || isPrefix || isBareAddress(caller) || rulekey.IsHash(caller) { // Search has resolved those
+		return nil, err
+	}
+	all, known, err := findCandidateKeys(ctx, s, caller)
+	for _, key := range all {
+		if !slices.Contains(known, key) && !slices.Contains(f.names(), Escape(key)) {
+			names = append(names, Escape(strings.TrimSuffix(key, ":"+caller)))
+		}
+	}
+	return names, err
 }
 
 // markBlocked marks a found rule key as denied if it contains a blocked address. The key's own INSPECT reply does

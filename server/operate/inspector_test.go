@@ -191,7 +191,7 @@ func TestSearchAndTop(t *testing.T) {
 	}
 	// A blocked key is found though it holds nothing.
 	n.do("OVERRIDE SET exports Globex:eu BLOCK")
-	for part, want := range map[string]string{"globex": "exports:Globex:eu", "exports:glob": "exports:Globex:eu", "ORTS:Globex:e": "exports:Globex:eu", "ex:eu": "exports:Globex:eu", "export": "exports:Globex:eu exports:acme-corp"} {
+	for part, want := range map[string]string{"globex": "exports:Globex:eu", "exports:glob": "exports:Globex:eu exports:glob", "ORTS:Globex:e": "exports:Globex:eu", "ex:eu": "exports:Globex:eu", "export": "exports:Globex:eu exports:acme-corp"} {
 		found, err := Search(t.Context(), n, part, "")
 		if err != nil {
 			t.Fatal(err)

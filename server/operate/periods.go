@@ -1,6 +1,11 @@
 package operate
 
-import "context"
+import (
+	"context"
+	"strings"
+
+	"github.com/stint-dev/stint/server/resp"
+)
 
 // BillingPeriod is a key's usage in one period of a calendar quota, from a USAGE reply.
 type BillingPeriod struct {
@@ -10,6 +15,29 @@ type BillingPeriod struct {
 	Used    int64  `json:"used"`
 	Limit   int64  `json:"limit"`
 	Exempt  int64  `json:"exempt"`
+}
+
+// Used returns the units that count against the key's limit. Unlike Remaining, a block, a ban or an exemption does
+// not change it.
+func (k *Key) Used() int64 { return k.inspector.chargedUnits() }
+
+// findKeysWithPastUsage returns the keys "part" and "policy:part" that have usage in an earlier period. Such a key
+// has no counter until its first request of the current period. policies is the reply of POLICY LIST.
+func findKeysWithPastUsage(ctx context.Context, s Server, policies resp.Reply, part string) (keys []string, err error) {
+	var commands [][]string
+	for _, item := range policies.Items {
+		p := parseFields(item)
+		if name := p.text("name"); p.number("history") > 0 {
+			commands = append(commands, []string{"USAGE", name, strings.TrimPrefix(part, name+":")})
+		}
+	}
+	histories, err := sendBestEffort(ctx, s, commands...)
+	for i, periods := range histories {
+		if len(periods.Items) > 1 { // even a new key has the current period
+			keys = append(keys, commands[i][1]+":"+commands[i][2])
+		}
+	}
+	return keys, err
 }
 
 // readBillingPeriods reads the key's usage history into k.Periods. It also corrects k.owed if INSPECT did not

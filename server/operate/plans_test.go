@@ -111,7 +111,7 @@ func TestActionsOnABlockedKeyKeepTheBlock(t *testing.T) {
 		n.ok(k.Act(t.Context(), n, id))
 		n.has(n.look("q:k").Reason, "blocked")
 	}
-	n.ok(n.look("q:k").Raise(t.Context(), n, "7000", ""))
+	n.ok(n.look("q:k").ActWith(t.Context(), n, "raise", Rule{Words: []string{"7000"}}))
 	n.has(n.look("q:k").Layers, "[{BLOCK blocked  0} {7000 month 7,000 a month  0}]")
 }
 

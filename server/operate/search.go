@@ -58,6 +58,10 @@ type Found struct {
 	Next     string     `json:"next,omitempty"`     // cursor for the next page; empty on the last page
 	Missing  []string   `json:"missing,omitempty"`  // shards that were skipped because they are down; Searched and Total are then 0
 
+	// Cut means that too many overrides or denials match, so that keys without a counter may be missing. It is set only
+	// on the first page.
+	Cut bool `json:"cut,omitempty"`
+
 	// MissingNodes are the cluster nodes that did not reply, so that Keys lacks their denials. It is set only on the
 	// first page.
 	MissingNodes []string `json:"missing_nodes,omitempty"`
@@ -99,8 +103,8 @@ const (
 var ErrPart = errors.New("the search text must be 1 to 512 bytes long")
 
 // Search finds keys that contain part, ignoring ASCII case. It first tries cheap lookups: the keys "part" and
-// "policy:part", the keys in TOP, the overrides and the denial history. Then it scans the keyspace for about 200 ms
-// at most. from is Found.Next of the previous call, or empty for the first call. If some shards are down, Search
+// "policy:part", the keys in TOP, the overrides, and the histories of usage and denials. Then it scans the keyspace for
+// about 200 ms at most. from is Found.Next of the previous call, or empty for the first call. If some shards are down, Search
 // covers the others.
 //
 // Keys that were denied come first, then keys that shadow mode would have denied. Each group has the latest denial
@@ -132,7 +136,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 	deniedMs := map[string]int64{}
 	shadowRank := map[string]int{} // for keys last denied in shadow mode: their order in REFUSALS FIND, counting down to 1
 	if from == "" {
-		if names, err = findKeysWithoutScan(ctx, s, part); err != nil {
+		if names, err = found.findKeysWithoutScan(ctx, s, part); err != nil {
 			return nil, err
 		}
 		r, err := runCommands(ctx, s, []string{"REFUSALS", "FIND", part}) // also finds denied keys that no longer exist
@@ -143,6 +147,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 		found.MissingNodes = parseMissingNodes(r[0])
 		var shadowed []string
 		rows := itemAt(r[0], 1).Items
+		found.Cut = found.Cut || len(rows) >= deniedCount
 		for i, item := range rows {
 			f := parseFields(item)
 			names = append(names, f.text("key"))
@@ -232,8 +237,9 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 // maxTopKeyLen is the maximum length of a key in a TOP reply, in bytes. A key of this length may be truncated.
 const maxTopKeyLen = 256
 
-// findKeysWithoutScan returns the keys that contain part and can be found without scanning the keyspace.
-func findKeysWithoutScan(ctx context.Context, s Server, part string) (names []string, err error) {
+// findKeysWithoutScan returns the keys that contain part and can be found without scanning the keyspace. It
+// sets f.Cut if there are too many.
+func (f *Found) findKeysWithoutScan(ctx context.Context, s Server, part string) (names []string, err error) {
 	replies, err := runCommands(ctx, s, []string{"POLICY", "LIST"}, []string{"TOP", "DENIED", "1000"}, []string{"TOP", "BUSY", "1000"})
 	if err != nil {
 		return nil, err
@@ -255,7 +261,9 @@ func findKeysWithoutScan(ctx context.Context, s Server, part string) (names []st
 	for _, item := range overrides.Items {
 		names = append(names, parseFields(item).text("key"))
 	}
-	return names, nil
+	f.Cut = len(overrides.Items) == foundCount
+	billed, err := findKeysWithPastUsage(ctx, s, replies[0], part)
+	return append(names, billed...), err
 }
 
 // isAnyKeyInTopBusy reports whether TOP BUSY lists any of the keys.

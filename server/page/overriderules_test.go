@@ -37,7 +37,7 @@ func TestARaiseFollowsAnEdit(t *testing.T) {
 func TestATemporaryLimitWithAShorterWindowIsRejected(t *testing.T) {
 	x := newTester(t)
 	x.do("POLICY SET api fixed-window 100 1d\nLIMIT api acme 100")
-	if w := x.ask(raiseTo("api:acme", "10 1m", "5m")); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "give it the window 1d") {
+	if w := x.ask(raiseTo("api:acme", "200 1m", "5m")); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "give it the window 1d") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }

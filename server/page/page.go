@@ -18,6 +18,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -27,7 +28,9 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-//go:embed assets
+// The scripts are ES modules, which browsers load as they are. assets/types.d.ts has the types of the JSON API.
+//
+//go:embed assets/*.html assets/*.css assets/*.js
 var embedded embed.FS
 
 // assets holds the UI's static files.
@@ -116,14 +119,19 @@ func (p *Page) Run(stop <-chan struct{}) {
 
 // Has reports whether the admin UI handles r. It handles "/" only if the client accepts HTML.
 func Has(r *http.Request) bool {
-	switch path := r.URL.Path; path {
-	case "/":
+	if r.URL.Path == "/" {
 		return strings.Contains(r.Header.Get("Accept"), "text/html")
-	case "/app.js", "/style.css":
-		return true
-	default:
-		return strings.HasPrefix(path, "/api/")
 	}
+	return isAsset(r.URL.Path) || strings.HasPrefix(r.URL.Path, "/api/")
+}
+
+// isAsset reports whether urlPath names one of the page's scripts or its style sheet.
+func isAsset(urlPath string) bool {
+	if ext := path.Ext(urlPath); ext != ".js" && ext != ".css" {
+		return false
+	}
+	_, err := fs.Stat(assets, strings.TrimPrefix(urlPath, "/"))
+	return err == nil
 }
 
 // ServeHTTP answers a request for which Has is true.
@@ -140,11 +148,13 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost && !p.access.allowPost(w, r) {
 		return
 	}
+	if isAsset(r.URL.Path) {
+		http.ServeFileFS(w, r, assets, r.URL.Path[1:])
+		return
+	}
 	switch r.URL.Path {
 	case "/":
 		http.ServeFileFS(w, r, assets, "index.html")
-	case "/app.js", "/style.css":
-		http.ServeFileFS(w, r, assets, r.URL.Path[1:])
 	case "/api/status":
 		p.status.serve(w, func() (any, error) { return p.currentStatus(), nil })
 	case "/api/policies":
@@ -158,7 +168,7 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if who, ok := p.access.authenticate(w, r, p.Mounted); ok {
 			writeJSON(w, p.readRevisionDetails(who))
 		}
-	case "/api/top", "/api/keys", "/api/inspect", "/api/key":
+	case "/api/top", "/api/overrides", "/api/keys", "/api/inspect", "/api/key":
 		if who, ok := p.access.authenticate(w, r, p.Mounted); ok {
 			p.serveKeys(w, r, who)
 		}
@@ -168,8 +178,8 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // allowedMethods returns the HTTP methods that a path takes.
-func allowedMethods(path string) []string {
-	switch path {
+func allowedMethods(urlPath string) []string {
+	switch urlPath {
 	case "/api/keys", "/api/inspect", "/api/key":
 		return []string{http.MethodPost}
 	case "/api/policies":
@@ -201,15 +211,6 @@ func writeJSON(w http.ResponseWriter, v any) {
 		return
 	}
 	writeJSONBody(w, http.StatusOK, body)
-}
-
-// writeError writes a JSON error response, whose message the UI displays.
-func writeError(w http.ResponseWriter, status int, message string) {
-	if status == http.StatusUnauthorized { // RFC 9110 requires a challenge; Bearer opens no dialog in browsers
-		w.Header().Set("WWW-Authenticate", `Bearer realm="stint"`)
-	}
-	body, _ := json.Marshal(map[string]string{"error": message})
-	writeJSONBody(w, status, body)
 }
 
 func writeJSONBody(w http.ResponseWriter, status int, body []byte) {

@@ -135,6 +135,11 @@ func TestTheBrowserGetsThePageAndNothingFromElsewhere(t *testing.T) {
 			t.Errorf("%s is not served", f[1])
 		}
 	}
+	for path, isServed := range map[string]bool{"/dom.js": true, "/nothing.js": false, "/types.d.ts": false, "/index.html": false} {
+		if Has(request("GET", path, "")) != isServed {
+			t.Errorf("%s is served: %v", path, !isServed)
+		}
+	}
 	if csp := w.Header().Get("Content-Security-Policy"); !strings.HasPrefix(csp, "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:;") {
 		t.Errorf("Content-Security-Policy: %s", csp)
 	}

@@ -55,8 +55,17 @@ type tierView struct {
 	Cap      string `json:"cap,omitempty"` // "soft" or "unlimited"
 }
 
-// maxPolicies caps the "count" parameter of /api/policies.
-const maxPolicies = 1000
+// maxRows caps the query parameter "count".
+const maxRows = 1000
+
+// parseCount returns how many rows of a list the query asks for.
+func parseCount(query url.Values) int {
+	count, err := strconv.Atoi(query.Get("count"))
+	if err != nil || count < 1 {
+		return 50
+	}
+	return min(count, maxRows)
+}
 
 // servePolicies serves /api/policies. A POST has the text that the operator has typed into the filter.
 func (p *Page) servePolicies(w http.ResponseWriter, r *http.Request) {
@@ -86,10 +95,6 @@ func (p *Page) listPolicies(query url.Values, match string) *policyList {
 	tx.End()
 	list.Total = len(all)
 	by, open := query.Get("sort"), query.Get("open")
-	count, err := strconv.Atoi(query.Get("count"))
-	if err != nil || count < 1 {
-		count = 50
-	}
 	type ranked struct {
 		*engine.Policy
 		rank int64
@@ -120,7 +125,7 @@ func (p *Page) listPolicies(query url.Values, match string) *policyList {
 	// The policies are already sorted by name, and the stable sort keeps that order for ties.
 	slices.SortStableFunc(found, func(a, b ranked) int { return int(min(1, max(-1, b.rank-a.rank))) })
 	list.Matched = len(found)
-	for _, one := range found[:min(len(found), count, maxPolicies)] {
+	for _, one := range found[:min(len(found), parseCount(query))] {
 		list.Policies = append(list.Policies, p.newPolicyView(set, one.Policy))
 		if one.Policy == opened {
 			opened = nil

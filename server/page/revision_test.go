@@ -2,8 +2,6 @@ package page
 
 import (
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -23,15 +21,7 @@ func TestErrorsOfFilesAndAuthorsNeedALogin(t *testing.T) {
 			},
 		}
 	}
-	path := filepath.Join(t.TempDir(), "users.acl")
-	if err := os.WriteFile(path, []byte("user viewer on >p +info\nuser app on >p ~* +@read\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	set, err := x.node.Users.Read(path, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	x.node.Users.Use(set)
+	x.useUsers("user viewer on >p +info\nuser app on >p ~* +@read\n")
 
 	s := get[status](x, "/api/status")
 	if *s.Revision != (revisionView{7, 100e3, "apply", ""}) || len(s.Problems) != 1 || s.Problems[0].Text != "Correct it. The details are in stint status." ||

@@ -4,19 +4,27 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/server/internal/rulekey"
+	"github.com/stint-dev/stint/server/internal/rulestats"
 	"github.com/stint-dev/stint/server/operate"
 )
 
 // searchView is the response of /api/keys.
 type searchView struct {
 	*operate.Found
-	Keys []foundKeyView `json:"keys"`
+	TimeMs int64          `json:"time_ms"`
+	Keys   []foundKeyView `json:"keys"`
 
 	// Meanings lists what the text can mean, if the CLI would reject it as ambiguous. Only the first page has it.
 	Meanings []string `json:"meanings,omitempty"`
+
+	// Policies are the policies and rules that could count the text as a caller, but have no such key now. Only the first
+	// page has them. They lack the text, and MayBeCredential tells the UI not to show it either.
+	Policies        []string `json:"policies,omitempty"`
+	MayBeCredential bool     `json:"may_be_credential,omitempty"`
 }
 
 // foundKeyView is a search result. Private means that the UI must keep the key out of URLs, because it only repeats
@@ -45,10 +53,15 @@ func (p *Page) searchKeys(ctx context.Context, server operate.Node, text, from s
 	if err != nil {
 		return nil, err
 	}
-	view := &searchView{Found: found, Keys: make([]foundKeyView, len(found.Keys))}
-	if from == "" && strings.Contains(text, ":") && found.Missing == nil && found.MissingNodes == nil { // the lookup would wait for a missing node
+	view := &searchView{Found: found, TimeMs: p.now().UnixMilli(), Keys: make([]foundKeyView, len(found.Keys))}
+	mayLookFurther := from == "" && found.Missing == nil && found.MissingNodes == nil // a lookup would wait for a missing node
+	if mayLookFurther && strings.Contains(text, ":") {
 		_, err := operate.LookForChange(ctx, server, text) // other errors do not matter, because the text may be a part of keys
 		view.Meanings, _ = errors.AsType[operate.AmbiguousKeyError](err)
+	}
+	if mayLookFurther {
+		view.Policies, _ = found.PoliciesOfCaller(ctx, server, text) // nor do these
+		view.MayBeCredential = p.countsByCredentials() || slices.ContainsFunc(found.Keys, func(k operate.FoundKey) bool { return hasHash(k.Key) })
 	}
 	plain := p.findNamesWithPlainCredentials()
 	for i, k := range found.Keys {
@@ -60,6 +73,12 @@ func (p *Page) searchKeys(ctx context.Context, server operate.Node, text, from s
 }
 
 func hasHash(key string) bool { return strings.Contains(key, rulekey.SecretPart("")+"=") }
+
+// countsByCredentials reports whether any rule has a credential in its key.
+func (p *Page) countsByCredentials() bool {
+	hasCredential := func(rule rulestats.Rule) bool { return len(rule.Hashed)+len(rule.Plain) > 0 }
+	return p.node.DescribeRules != nil && slices.ContainsFunc(p.node.DescribeRules(), hasCredential)
+}
 
 // findNamesWithPlainCredentials returns the policies and counter names under which a rule stores a credential
 // without hashing it.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
@@ -172,6 +173,28 @@ func TestRulesSayWhichKeysAreHashed(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("hashed and plain: %s, want %s", got, want)
+		}
+	}
+}
+
+func TestACallerWithoutACounterIsFound(t *testing.T) {
+	x := newTester(t)
+	x.do("POLICY SET user 20 100/m\nPOLICY SET quota calendar-window 1000 month HISTORY 12\nLIMIT user bob\nLIMIT quota acme 300")
+	x.at(32 * 24 * time.Hour)
+	for text, want := range map[string]string{
+		"user:bob":   "[user:bob (unused)] []",
+		"quota:acme": "[quota:acme] []",
+		"acme":       "[quota:acme] [user]",
+		"bob":        "[] [quota user]",
+		"user:":      "[] []",
+	} {
+		found := post[searchView](x, "/api/keys", "part", text)
+		var keys []string
+		for _, k := range found.Keys {
+			keys = append(keys, k.Key+map[bool]string{true: " (unused)"}[k.Unused])
+		}
+		if got := fmt.Sprint(keys, found.Policies); got != want {
+			t.Errorf("%s: %s, want %s", text, got, want)
 		}
 	}
 }

@@ -28,6 +28,7 @@ type status struct {
 
 	MemoryLimitMiB chartValue `json:"memory_limit_mib"` // 0 for no limit
 	Keys           int64      `json:"keys"`
+	Databases      []int      `json:"databases"` // those that have keys
 	Clients        int        `json:"clients"`
 	ClientsLimit   int        `json:"clients_limit"`
 	Durability     string     `json:"durability"`
@@ -37,7 +38,7 @@ type status struct {
 	Revision *revisionView `json:"revision,omitempty"`
 	Notes    []problem     `json:"notes,omitempty"` // configuration drift that does not currently count as a problem
 
-	Shards []shard `json:"shards,omitempty"` // with shards, Keys and Nodes cover only this node's shard
+	Shards []shard `json:"shards,omitempty"` // with shards, Keys, Databases and Nodes cover only this node's shard
 }
 
 type problem struct {
@@ -137,6 +138,12 @@ func (p *Page) currentStatus() *status {
 		TimeMs: now.UnixMilli(), Version: p.node.Version, UptimeS: int64(now.Sub(p.begun).Seconds()),
 		Password: p.access.needsLogin(), Users: p.node.Users.Current().FromFile(), Deciding: true, Problems: problems, MemoryLimitMiB: mebibytes(all.MaxMemory), Keys: sum(all.Keys[:]),
 		Clients: int(traffic.Current), ClientsLimit: int(traffic.MaxClients), Durability: "none", Nodes: []node{},
+	}
+	s.Databases = []int{}
+	for db, keys := range all.Keys {
+		if keys > 0 {
+			s.Databases = append(s.Databases, db)
+		}
 	}
 	s.addRevision(info)
 	if p.node.Persist != nil {

@@ -1,0 +1,93 @@
+// The dialog that confirms a change of a key, sends it, and reports its outcome.
+
+/** @import {Content} from './dom.js' */
+/** @import {Action, Failure, Key} from './types.js' */
+import {send} from './api.js';
+import {getElement, h, on, patch} from './dom.js';
+import {createForm} from './forms.js';
+import {refresh} from './loop.js';
+import {command, keyName, notify, shortenKey} from './widgets.js';
+
+const dialog = getElement('#ask', HTMLDialogElement);
+
+on('click', '[data-do=close]', HTMLElement, () => dialog.close());
+addEventListener('hashchange', () => dialog.close());
+
+/**
+ * Opens the dialog, with the action's effect and the equivalent shell command.
+ * @param {Key} k
+ * @param {Action} action
+ */
+export function confirmAction(k, action) {
+  const key = action.key ?? k.key;
+  const verb = action.label.replace(' …', '');
+  const isGrant = Boolean(action.units);
+  const {fields, toCommand} = createForm(k, action);
+  const commandBox = h('div');
+  const report = h('div.failure', {role: 'alert'});
+  const cancel = h('button', {type: 'button', 'data-do': 'close', autofocus: true}, 'Cancel');
+  const submit = h(action.danger ? 'button.main.danger' : 'button.main', verb);
+  dialog.replaceChildren(h('form', h('h2', {id: 'ask-title'}, verb + '?'), h('p.key', keyName(key)), fields, commandBox, report, h('p.actions', cancel, submit)));
+  const form = getElement('form', HTMLFormElement, dialog);
+  const readValues = () => Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value).trim()]));
+  /** @param {...Content} lines */
+  const showReport = (...lines) => report.replaceChildren(...lines.filter(Boolean).map(line => h('p', line)));
+  let confirmed = false;
+
+  function followInput() {
+    patch(commandBox, h('div', command(toCommand(readValues()))));
+    if (confirmed) showReport(); // the questions were about other values
+    confirmed = false;
+    submit.textContent = verb;
+  }
+
+  /** @param {Failure} failure */
+  function showFailure(failure) {
+    if (failure.questions) {
+      confirmed = true;
+      submit.textContent = 'Yes, do it';
+      showReport(...failure.questions);
+      cancel.focus(); // a second Enter must not answer unread questions
+      return;
+    }
+    const mayRetry = isGrant || !(failure.outcome || failure.changed);
+    const advice = isGrant ? 'Sending it again with this ID is safe.' : 'Close this to see the key as it is now.';
+    showReport(describeFailure(failure), failure.outcome && advice);
+    submit.toggleAttribute('hidden', !mayRetry);
+    submit.toggleAttribute('disabled', !mayRetry);
+    if (failure.outcome) cancel.textContent = 'Close'; // nothing can be canceled any more
+    if (!form.contains(document.activeElement)) cancel.focus();
+  }
+
+  async function sendChange() {
+    const values = readValues();
+    const exception = (k.layers ?? []).map(layer => layer.text).join('\n');
+    submit.toggleAttribute('disabled', true);
+    cancel.textContent = 'Close';
+    showReport('Waiting for the server …');
+    const {data, failure} = await send({name: 'key', body: {...values, key, action: isGrant ? 'grant' : action.id, keep: Boolean(values.keep), exception, confirmed}});
+    submit.toggleAttribute('disabled', false);
+    cancel.textContent = 'Cancel';
+    const isShown = dialog.open && form.isConnected;
+    if (data && isShown) dialog.close();
+    if (data) notify(data.said);
+    else if (isShown) showFailure(failure);
+    else notify(`${verb} ${shortenKey(key)}. ${describeFailure(failure)}`, {stays: true});
+    refresh();
+  }
+
+  form.addEventListener('input', followInput);
+  form.addEventListener('submit', event => {
+    event.preventDefault();
+    sendChange();
+  });
+  followInput();
+  dialog.showModal();
+}
+
+/** @param {Failure} failure */
+function describeFailure({outcome, error}) {
+  if (outcome === 'unknown') return `The outcome is unknown: the change may have been applied, or may still be. ${error}`;
+  if (outcome === 'partial') return `Only a part of the change was applied: ${error}`;
+  return `Not done: ${error}`;
+}
