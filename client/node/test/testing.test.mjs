@@ -8,7 +8,7 @@ import { Limiter, Unavailable } from "stint";
 import { rateLimit } from "stint/express";
 import { rateLimit as plugin } from "stint/fastify";
 import { Server } from "stint/testing";
-import { captureLog, newLimiter, putServerOnPath, turn, until } from "./helpers.mjs";
+import { captureLog, newLimiter, putServerOnPath, turn } from "./helpers.mjs";
 
 putServerOnPath();
 const server = await Server.start({ policies: new URL("policies.yaml", import.meta.url) });
@@ -181,7 +181,6 @@ test("a stream that expires is billed for its chunks so far", async () => {
   meter.next();
   meter.next();
   await server.advance(61_000);
-  await until(async () => (await remaining("quota")) !== 500); // the server expires receipts in the background
   assert.equal(await remaining("quota"), 993);
   await server.reset();
   meter.return();
