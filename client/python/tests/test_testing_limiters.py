@@ -132,8 +132,15 @@ async def test_an_outage_begins_and_ends_with_its_block(kind: str, server: Serve
         assert [await app.get("rate"), await app.get("rate", 500)] == [(200, True), (500, True)]
         with server.outage():
             assert await app.get("rate") == (200, False)
-            assert await app.get("quota") == (503, False)  # although no request has shown its failure mode
+            assert await app.get("quota") == (200, False)  # as in production, nothing has shown its failure mode
         assert [await app.get("rate"), await app.get("rate")] == [(200, True), (429, True)]
+        server.reset()
+        with server.outage():
+            assert await app.get("quota") == (200, False)  # whatever an earlier test has requested
+        await resolve(app.limiter.require("quota"))
+        server.reset()
+        with server.outage():
+            assert await app.get("quota") == (503, False)
 
 
 @pytest.mark.parametrize("change", ["reset", "advance", "outage"])
@@ -206,6 +213,22 @@ async def test_a_reset_restores_the_policies_and_forgets_their_modes(server: Ser
         assert [await app.get("extra"), (await app.get("rate"))[0]] == [(200, True), 429]
         server.reset()
         assert [await app.get("extra"), await app.get("rate")] == [(200, False), (200, True)]
+
+
+def test_a_request_of_an_earlier_test_is_not_refunded_in_the_next(server: Server) -> None:
+    app = flask.Flask(__name__)
+
+    @app.get("/")
+    def fail() -> tuple[str, int]:
+        server.reset()
+        assert limiter.limit("fixed", "k")
+        return "", 500
+
+    with stint.Limiter(server.url) as limiter:
+        stint.flask.RateLimit(app, limiter=limiter, policy="fixed", key=lambda _: "k", refund=lambda _: True)
+        assert app.test_client().get("/").status_code == 500
+        limiter.flush()
+        assert limiter.peek("fixed", "k", 0).remaining == 1
 
 
 def test_a_stream_of_an_earlier_test_is_not_billed_in_the_next(server: Server) -> None:

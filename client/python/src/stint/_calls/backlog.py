@@ -110,6 +110,8 @@ class Backlog:
                 self._enqueue(settlement)
 
     def add_refund(self, refund: Refund) -> None:
+        if self._stopped_clock and refund.checked_at < self._stopped_clock.restarted_at:
+            return  # the request belongs to an earlier test
         self.add([QueuedRefund(refund, self.clock(), self._stopped_clock)])
 
     def settle_in_background(self, settlements: list[Settlement]) -> Future[None]:

@@ -3,6 +3,7 @@
 A limiter is made after its test server has started, because the port is not known before.
 """
 
+import math
 import weakref
 from typing import NamedTuple
 
@@ -21,6 +22,7 @@ class StoppedClock:
 
     def __init__(self) -> None:
         self._steps: list[_Step] = []
+        self.restarted_at = -math.inf  # in clock time
 
     def record_step(self, ns: int) -> None:
         self._steps.append(_Step(clock(), ns))
@@ -35,6 +37,7 @@ class StoppedClock:
 
     def restart(self) -> None:
         self._steps = []
+        self.restarted_at = clock()
 
 
 class Fixture:

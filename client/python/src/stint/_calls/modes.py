@@ -61,6 +61,9 @@ class WatchedPolicies:
         """Stops watching a policy that does not exist, unless it is pinned."""
         self._seen.pop(_cache_key(policy), None)
 
+    def forget_requests(self) -> None:
+        self._seen.clear()
+
     def snapshot(self) -> list[bytes]:
         return [*self._pinned.union(self._seen.copy().values())]
 

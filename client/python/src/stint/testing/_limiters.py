@@ -51,13 +51,14 @@ def forget_replies(fixture: Fixture) -> None:
         blocks.clear()
     for learner in fixture.list_parts(ModeLearner):
         learner.modes.clear()
+        learner.watched.forget_requests()
 
 
 def set_failure_modes(fixture: Fixture, modes: dict[bytes, bytes]) -> None:
-    """Teaches the limiters each policy's failure mode, which they would otherwise know only after an earlier test."""
+    """Teaches the limiters the modes that they would soon learn in the background, and no others."""
     for learner in fixture.list_parts(ModeLearner):
-        for policy, mode in modes.items():
-            learner.modes.set_mode(policy, mode)
+        for policy in modes.keys() & learner.watched.snapshot():
+            learner.modes.set_mode(policy, modes[policy])
 
 
 def stop_probes(fixture: Fixture) -> None:

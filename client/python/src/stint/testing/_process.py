@@ -79,11 +79,12 @@ class ServerProcess:
 
 
 def _read_log(stderr: IO[bytes], address: Future[str]) -> None:
-    """Sets `address` from the log, or to an EOFError with the log's text if the server exits before it listens."""
+    """Sets `address` from the log, or to an EOFError with the log's errors if the server exits before it listens."""
     log = b""
     for line in stderr:
-        log += line
         record = _parse_record(line)
+        if record.get("level") not in ("INFO", "WARN"):
+            log += line
         if record.get("msg") == "listening":
             address.set_result(record["addr"])
             while stderr.read(READ_SIZE):  # a full pipe would block the server
