@@ -18,9 +18,16 @@ func (s *Server) setOutage(on bool, keep uint64) error {
 		errs = append(errs, l.(*pausableListener).setPaused(on))
 	}
 	if on {
-		s.transport.Suspend(keep)
+		s.transport.Suspend(keep, s.endAbandonedOutage)
 	}
 	return errors.Join(errs...)
+}
+
+// endAbandonedOutage ends an outage whose connection has closed, because no other could end it.
+func (s *Server) endAbandonedOutage() {
+	if err := s.setOutage(false, 0); err != nil {
+		s.cfg.Log.Error("cannot listen again after DEBUG OUTAGE", "error", err)
+	}
 }
 
 // pausableListener is a listener whose socket can be closed and opened again without ending Accept.

@@ -6,8 +6,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// RESETLIMIT is in neither @limiter nor @write, so that no application's user has it unasked. No failure mode
-// answers it.
+// RESETLIMIT is only in the administrative categories, so that no application's user has it unasked. No failure
+// mode answers it.
 var resetLimitCommands = []Command{{
 	Name: "resetlimit", Group: "policies", Since: "0.10.0", Arity: 3,
 	Flags: Write | Fast, FirstKey: 2, LastKey: 2, Step: 1,
@@ -15,7 +15,7 @@ var resetLimitCommands = []Command{{
 	Summary: "Forgets the usage and the ban of a key, and keeps its overrides and leases",
 	Traits: traits.Set{
 		Access: traits.Write, Scope: traits.PolicyKey, Route: traits.ByPolicyKey,
-		Categories: traits.Admin + " -@write", DeniedWithWrite: true, Audit: traits.Audited, Sidecar: true,
+		Categories: traits.Admin + " -@write -@fast", DeniedWithWrite: true, Audit: traits.Audited, Sidecar: true,
 	},
 	Run: runResetLimit,
 }}

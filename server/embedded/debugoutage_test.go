@@ -50,3 +50,22 @@ func TestADebugOutageNeedsTheOption(t *testing.T) {
 	s := start(t, Config{Addrs: []string{"127.0.0.1:0"}})
 	dialWire(t, s.Addrs().Redis[0]).expect("DEBUG OUTAGE ON", "ERR DEBUG command not allowed.*")
 }
+
+func TestADebugOutageEndsWithItsConnection(t *testing.T) {
+	s := start(t, Config{Addrs: []string{"unix:" + testnet.SocketPath(t)}, EnableDebugCommand: true})
+	addr := s.Addrs().Redis[0]
+	control := dialWire(t, addr)
+	control.expect("DEBUG OUTAGE ON", "OK")
+	control.Close()
+	reopened := testnet.Await(patience, func() bool {
+		c, err := net.Dial(addr.Network(), addr.String())
+		if err == nil {
+			c.Close()
+		}
+		return err == nil
+	})
+	if !reopened {
+		t.Fatal("the socket stays closed")
+	}
+	dialWire(t, addr).expect("PING", "PONG")
+}

@@ -7,7 +7,7 @@ import (
 
 func TestOnlyAUserWhoIsGivenResetLimitHasIt(t *testing.T) {
 	const users = `user root on >root-secret ~* &* +@all
-user app on >app-secret ~api:* +@limiter +@connection +@read +@write
+user app on >app-secret ~api:* +@limiter +@connection +@read +@write +@fast +@slow +@keyspace
 user reader on >reader-secret ~* +@all -@write
 user accounts on >accounts-secret ~api:* +resetlimit
 `

@@ -56,7 +56,7 @@ type Server struct {
 
 	mu           sync.Mutex // protects the fields below; never held while anything waits
 	lastID       uint64
-	suspended    bool
+	suspension   *suspension // nil unless the Server is suspended
 	conns        map[uint64]*conn
 	listeners    map[net.Listener]struct{}
 	closedTotals trafficTotals // traffic of closed connections
@@ -170,7 +170,7 @@ func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 		rejection = s.o.Admit(nc)
 	}
 	s.mu.Lock()
-	if s.draining.Load() || s.suspended {
+	if s.draining.Load() || s.suspension != nil {
 		s.mu.Unlock()
 		_ = nc.Close()
 		return
@@ -217,25 +217,6 @@ func (s *Server) Kill(id uint64) bool {
 	return c != nil
 }
 
-// Suspend closes all connections except the one with the ID keep, and each new one until Resume.
-func (s *Server) Suspend(keep uint64) {
-	s.mu.Lock()
-	s.suspended = true
-	s.mu.Unlock()
-	for _, c := range s.openConns() {
-		if c.info.ID != keep {
-			c.kill()
-		}
-	}
-}
-
-// Resume undoes Suspend.
-func (s *Server) Resume() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.suspended = false
-}
-
 // Wake makes the connection with the given ID call Session.Messages, and reports whether the connection exists.
 func (s *Server) Wake(id uint64) bool {
 	c := s.connByID(id)
@@ -279,9 +260,13 @@ func (s *Server) connWithMostUnsentBytes(c *conn) *conn {
 // removeConn removes a connection that has ended.
 func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	delete(s.conns, c.info.ID)
 	s.closedTotals.add(c) // under the same lock, so that Stats never goes backwards
+	suspension := s.suspension
+	s.mu.Unlock()
+	if suspension != nil && suspension.keep == c.info.ID {
+		suspension.abandoned()
+	}
 }
 
 // graceAfterForce is how long Shutdown still waits for goroutines after it has closed their connections.
