@@ -29,7 +29,8 @@ import (
 //
 //	11 release 0.9
 //	12 no marker before a forwarded batch with UNLESSBLOCKED, and no durability in probes and join requests;
-//	   the omitted policies in the reply with a revision's documents
+//	   the omitted policies in the reply with a revision's documents; the cost of denials and the rejected logins
+//	   in statistics
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
