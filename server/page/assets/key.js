@@ -54,7 +54,7 @@ function head(k) {
   return h('div.title',
     h('section.head',
       h('p.key', keyName(k.key)), // the server's name, in which a credential is hashed
-      h('h1', icon(!k.algorithm ? 'note' : k.allowed ? 'ok' : 'bad'), h('span', verdict(k))),
+      h('h1', icon(verdictIcon(k)), h('span', verdict(k))),
       h('p', k.why ?? 'This key is not being denied, and it does not name a policy. If it may be spelled differently, search for a part of it.',
         overrideEndMs > now() && ` The override ends at ${formatTime(overrideEndMs)}.`,
         k.shard ? ` It is stored on shard ${k.shard}.` : null)),
@@ -62,10 +62,18 @@ function head(k) {
 }
 
 /** @param {Key} k */
+function verdictIcon(k) {
+  if (!k.algorithm) return 'note';
+  if (!k.allowed) return 'bad';
+  return k.unaffordable_cost ? 'warn' : 'ok';
+}
+
+/** @param {Key} k */
 function verdict(k) {
   if (!k.why) return 'Unknown key';
   if (!k.algorithm) return 'A Redis value';
   if (k.shadow) return 'Allowed in shadow mode';
+  if (k.allowed && k.unaffordable_cost) return `Too little left for a cost of ${formatNumber(k.unaffordable_cost)}`;
   if (k.allowed) return 'Allowed';
   const denied = {blocked: 'Blocked', banned: 'Banned'}[k.reason ?? ''] ?? 'Denied';
   const untilMs = k.until_ms ?? 0;

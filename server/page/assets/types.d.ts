@@ -229,6 +229,7 @@ export interface Key extends Limit {
   lent?: number;
   loans?: number;
   allowed: boolean;
+  unaffordable_cost?: number;
   shadow?: boolean;
   reason?: string;
   until_ms?: number;

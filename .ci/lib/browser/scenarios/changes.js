@@ -250,12 +250,17 @@ OVERRIDE SET quota blocked BLOCK
 LIMIT quota exempt 300
 OVERRIDE SET quota exempt OPEN
 LIMIT quota banned 300
-LIMIT quota banned 900`);
+LIMIT quota banned 900
+POLICY SET tokens calendar-window 1000 month
+LIMIT tokens acme 970
+LIMIT tokens acme 50`);
   const page = await open(browser, s);
   for (const [key, effect] of [['blocked', 'denied'], ['exempt', 'pass'], ['banned', 'denied']]) {
     await page.goTo('#/key/quota:' + key);
     for (const text of ['quota:' + key, 'Used: 300', '700 of 1,000 left', 'all requests ' + effect]) await page.sees(text);
   }
+  await page.goTo('#/key/tokens:acme');
+  await page.sees('Too little left for a cost of 50');
   await page.done();
 }
 
