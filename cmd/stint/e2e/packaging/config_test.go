@@ -26,9 +26,9 @@ func TestTheExampleShowsEveryOptionWithItsDefault(t *testing.T) {
 	}
 	// What has no place in the file of a service.
 	for _, name := range []string{
-		"config",                              // the file itself
-		"requirepass",                         // the file is readable for everyone
-		"enable-debug-command", "debug-clock", // for tests
+		"config",                                                 // the file itself
+		"requirepass",                                            // the file is readable for everyone
+		"enable-debug-command", "debug-clock", "exit-with-stdin", // for tests
 	} {
 		if _, ok := defaults[name]; !ok {
 			t.Errorf("--%s, which is left out, is not documented", name)
