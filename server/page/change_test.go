@@ -85,7 +85,8 @@ func TestOnlyAnIndeterminateWriteHasAnUnknownOutcome(t *testing.T) {
 			t.Fatal(err)
 		}
 		status, f := describeFailure(tracker.annotate(operate.Error(c.reply)))
-		if f.Outcome != c.want || status != http.StatusServiceUnavailable {
+		contradicts := f.Outcome == "" && strings.Contains(f.Error, "INDETERMINATE")
+		if f.Outcome != c.want || contradicts || status != http.StatusServiceUnavailable {
 			t.Errorf("%s, %s: %d %+v", c.command, c.reply, status, f)
 		}
 	}

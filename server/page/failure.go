@@ -27,6 +27,9 @@ func describeFailure(err error) (status int, body failure) {
 	body.Questions, _ = errors.AsType[unconfirmedError](err)
 	reply, isReply := errors.AsType[operate.Error](err)
 	body.Denied = strings.HasPrefix(string(reply), "NOPERM")
+	if body.Outcome == "" && strings.HasPrefix(string(reply), "INDETERMINATE") { // of a read, so the reply's "outcome unknown" would mislead
+		body.Error = "the server has not replied in time"
+	}
 	switch {
 	case body.Denied:
 		return http.StatusForbidden, body

@@ -25,6 +25,9 @@ type searchView struct {
 	// page has them. They lack the text, and MayBeCredential tells the UI not to show it either.
 	Policies        []string `json:"policies,omitempty"`
 	MayBeCredential bool     `json:"may_be_credential,omitempty"`
+
+	// Hashing are the Policies that store a credential as a hash. The others would store the text as it is.
+	Hashing []string `json:"hashing,omitempty"`
 }
 
 // foundKeyView is a search result. Private means that the UI must keep the key out of URLs, because it only repeats
@@ -63,7 +66,9 @@ func (p *Page) searchKeys(ctx context.Context, server operate.Node, text, from s
 		view.Policies, _ = found.PoliciesOfCaller(ctx, server, text) // nor do these
 		view.MayBeCredential = p.countsByCredentials() || slices.ContainsFunc(found.Keys, func(k operate.FoundKey) bool { return hasHash(k.Key) })
 	}
-	plain := p.findNamesWithPlainCredentials()
+	hashing := p.findNamesOfRules(func(rule rulestats.Rule) bool { return len(rule.Hashed) > 0 })
+	view.Hashing = slices.DeleteFunc(slices.Clone(view.Policies), func(name string) bool { return !hashing[operate.Unescape(name)] })
+	plain := p.findNamesOfRules(func(rule rulestats.Rule) bool { return len(rule.Plain) > 0 })
 	for i, k := range found.Keys {
 		name, _, _ := strings.Cut(operate.Unescape(k.Key), ":")
 		repeatsText := k.Unused && !hasHash(k.Key)
@@ -80,9 +85,8 @@ func (p *Page) countsByCredentials() bool {
 	return p.node.DescribeRules != nil && slices.ContainsFunc(p.node.DescribeRules(), hasCredential)
 }
 
-// findNamesWithPlainCredentials returns the policies and counter names under which a rule stores a credential
-// without hashing it.
-func (p *Page) findNamesWithPlainCredentials() map[string]bool {
+// findNamesOfRules returns the policies and counter names under which the selected rules count.
+func (p *Page) findNamesOfRules(selects func(rulestats.Rule) bool) map[string]bool {
 	if p.node.DescribeRules == nil {
 		return nil
 	}
@@ -90,7 +94,7 @@ func (p *Page) findNamesWithPlainCredentials() map[string]bool {
 	for _, rule := range p.node.DescribeRules() {
 		for _, limit := range rule.Limits {
 			name, _, _ := strings.Cut(limit.KeyPrefix, ":")
-			names[name] = names[name] || len(rule.Plain) > 0
+			names[name] = names[name] || selects(rule)
 		}
 	}
 	return names

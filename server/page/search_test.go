@@ -198,3 +198,10 @@ func TestACallerWithoutACounterIsFound(t *testing.T) {
 		}
 	}
 }
+
+func TestOffersSayWhichPoliciesHashTheText(t *testing.T) {
+	found := post[searchView](newCredentialTester(t, true), "/api/keys", "part", credential)
+	if !slices.Contains(found.Policies, "users") || slices.Contains(found.Hashing, "users") || !slices.Contains(found.Hashing, "q") {
+		t.Errorf("the offers are %q, of which %q hash", found.Policies, found.Hashing)
+	}
+}

@@ -64,7 +64,7 @@ export function busyList() {
   const {top} = state.got;
   if (!top) return h('p.empty', pendingText('top'));
   if (top.busy.length) {
-    return [ranking(top.busy, maxRanked), top.busy_omitted && h('p.hint', 'Other keys are omitted, because their estimates are mostly error.')];
+    return [ranking(top.busy, maxRanked), top.busy_omitted && h('p.hint', 'Other keys may be busier, but their estimates are mostly error.')];
   }
   if (top.busy_omitted) return h('p.empty', 'No key stands out.');
   return h('p.empty', top.missing ? 'The nodes that replied report no recent checks.' : 'No checks in the last few minutes.');

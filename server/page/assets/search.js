@@ -92,13 +92,16 @@ function describeState(k) {
  * @param {Search} found
  * @param {string} text
  */
-function offers({policies, may_be_credential}, text) {
-  if (!policies) return null;
+function offers({policies, hashing = [], may_be_credential, missing, missing_nodes}, text) {
+  if (!policies) return (missing ?? missing_nodes) && h('p.hint', 'While a node is missing, search for POLICY:CALLER to open a key that is not in use.');
   /** @param {string} name */
   const link = name => h('a.key', {href: privateRoute('key', `${name}:${text}`)}, h('span.dim', name + ':'), may_be_credential ? '…' : shortenKey(text));
+  /** @param {string} name */
+  const storage = name => may_be_credential && h('span.state', hashing.includes(name) ? 'stored as a hash' : 'stored as typed: not for a credential');
+  const names = [...new Set([...hashing, ...policies])];
   return h('section',
     h('h2', 'If that is the whole caller', h('small', 'these keys are not in use, but you can block or raise them')),
-    h('ul.found.offers', policies.slice(0, maxOffers).map(name => h('li', link(name)))),
+    h('ul.found.offers', names.slice(0, maxOffers).map(name => h('li', link(name), storage(name)))),
     policies.length > maxOffers && h('p.hint', `For the other ${formatNumber(policies.length - maxOffers)} policies, search for POLICY:CALLER.`));
 }
 

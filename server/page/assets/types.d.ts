@@ -198,6 +198,7 @@ export interface Search {
   missing_nodes?: string[];
   meanings?: string[];
   policies?: string[];
+  hashing?: string[];
   may_be_credential?: boolean;
 }
 
