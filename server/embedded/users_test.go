@@ -226,3 +226,10 @@ func TestEveryAdministrativeChangeIsAudited(t *testing.T) {
 		t.Errorf("the log is\n%s\nwant\n%s", &log, strings.Join(want, "\n"))
 	}
 }
+
+func TestRejectedLoginsAreShownOnlyToAUserWhoReadsAllKeys(t *testing.T) {
+	s := start(t, Config{ACLFile: writeUsers(t, "", someUsers)})
+	loginAs(t, s, "").expect("AUTH root wrong", "WRONGPASS .*")
+	loginAs(t, s, "root").expect("INFO logins", ".*rejected_logins0_user:root.*")
+	loginAs(t, s, "tenant").expect("INFO logins", `# Logins\s*`)
+}

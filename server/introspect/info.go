@@ -26,7 +26,7 @@ func (s *Server) infoCommands() []command.Command {
 		Name: "info", Group: "server", Since: "0.1.0",
 		Syntax:  "[section ...]",
 		Summary: "Shows what the server is doing",
-		Arity:   -1, Conn: func(c *command.ConnCtx) { c.W.Verbatim("txt", s.formatInfo(c.Args[1:], c.Conn.Cluster)) },
+		Arity:   -1, Conn: func(c *command.ConnCtx) { c.W.Verbatim("txt", s.formatInfo(c.Args[1:], s.newInfoWriter(c.Conn))) },
 		Traits: traits.Set{Categories: "+@dangerous", Sidecar: true},
 	}}
 }
@@ -70,6 +70,7 @@ type infoWriter struct {
 	pressure *receiptPressure // cached by receiptPressure; nil until first used
 
 	clusterPort bool
+	restricted  bool // the user may not read all keys
 }
 
 // keyspaceStats computes the keyspace's stats once per INFO call, because doing so reads every stripe.
@@ -111,15 +112,19 @@ func (w *infoWriter) writeField(name string, value any) {
 
 // Info returns the INFO text for the given sections, whose names are case-insensitive. "all" and "everything"
 // select every section but Logins. "default", or no name, also omits the per-command sections.
-func (s *Server) Info(sections [][]byte) string { return s.formatInfo(sections, false) }
+func (s *Server) Info(sections [][]byte) string { return s.formatInfo(sections, new(infoWriter)) }
 
-func (s *Server) formatInfo(sections [][]byte, clusterPort bool) string {
+func (s *Server) newInfoWriter(c *command.Conn) *infoWriter {
+	user := s.Users.Current().Find(c.User)
+	return &infoWriter{clusterPort: c.Cluster, restricted: user == nil || !user.ReadsAll()}
+}
+
+func (s *Server) formatInfo(sections [][]byte, w *infoWriter) string {
 	defaults, all := len(sections) == 0, false
 	for _, name := range sections {
 		defaults = defaults || command.EqualFold(name, "default")
 		all = all || command.EqualFold(name, "all") || command.EqualFold(name, "everything")
 	}
-	w := infoWriter{clusterPort: clusterPort}
 	for _, section := range infoSections {
 		wanted := (all && section.scope <= inAll) || (defaults && section.scope == inDefault)
 		for i := 0; !wanted && i < len(sections); i++ {
@@ -132,7 +137,7 @@ func (s *Server) formatInfo(sections [][]byte, clusterPort bool) string {
 			w.WriteString("\r\n")
 		}
 		w.WriteString("# " + section.title + "\r\n")
-		section.write(&w, s)
+		section.write(w, s)
 	}
 	return w.String()
 }

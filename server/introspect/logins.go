@@ -16,7 +16,11 @@ const maxLoginsInInfo = 10
 
 // writeLoginsInfo writes the last minute's rejected logins on all nodes that reply. An application logs in at its own
 // node, which is seldom the one that an operator asks.
+// An application's own user must not learn the names of the others.
 func writeLoginsInfo(w *infoWriter, s *Server) {
+	if w.restricted {
+		return
+	}
 	nodes := []store.NodeCounts{{Logins: s.Users.Rejections.Recent()}}
 	if s.Cluster != nil {
 		nodes = s.AskNodes(context.Background(), store.Query{Logins: true})
