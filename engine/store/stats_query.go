@@ -17,7 +17,7 @@ type Query struct {
 	Denied   bool // rank Top by denials instead of requests
 	Refusals int  // maximum length of NodeCounts.Found if Part is set, and otherwise of NodeCounts.Refusals
 	Key      []byte
-	Part     []byte
+	Part     []byte // empty but not nil: every key
 
 	Used bool `json:",omitempty"` // omit policies whose counts are all zero
 
@@ -87,7 +87,7 @@ func (q *Query) Answer(ks *engine.Keyspace, now int64) (c NodeCounts) {
 	}
 	switch {
 	case q.Refusals <= 0:
-	case len(q.Part) > 0:
+	case q.Part != nil:
 		c.Found, c.Since = tx.FindRefused(q.Part, q.Refusals)
 	default:
 		c.Refusals, c.Since = tx.Refusals(q.Key, q.Refusals)

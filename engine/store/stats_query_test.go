@@ -53,3 +53,13 @@ func TestAQueryForUsedPoliciesLeavesOutTheOthers(t *testing.T) {
 		t.Errorf("all: %v; used: %v", all, used)
 	}
 }
+
+func TestAnEmptyPartReachesOtherNodesAsEmpty(t *testing.T) {
+	for _, part := range [][]byte{nil, {}} {
+		var received Query
+		sent, _ := json.Marshal(Query{Part: part})
+		if err := json.Unmarshal(sent, &received); err != nil || (received.Part == nil) != (part == nil) {
+			t.Errorf("%#v arrives as %#v: %v", part, received.Part, err)
+		}
+	}
+}

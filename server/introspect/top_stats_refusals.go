@@ -194,7 +194,7 @@ func (s *Server) runRefusals(c *command.ConnCtx) {
 		q.Key = text
 	case len(c.Args) == 3 && command.EqualFold(text, "FIND"):
 		what, text = "part", c.Args[2]
-		q.Part = text
+		q.Part = append([]byte{}, text...) // not nil, even if it is empty
 	case len(c.Args) == 4 && command.EqualFold(c.Args[2], "COUNT"):
 		q.Key = text
 		count, ok := command.ParseNumber(c.Args[3], maxDenialRows)
@@ -207,7 +207,8 @@ func (s *Server) runRefusals(c *command.ConnCtx) {
 		c.W.Error(command.ErrArity(c.Cmd))
 		return
 	}
-	if len(text) == 0 || len(text) > engine.MaxKey {
+	isEmptyKey := len(text) == 0 && q.Part == nil
+	if isEmptyKey || len(text) > engine.MaxKey {
 		c.W.Error(command.ErrInvalid(what, text, "1 to 4096 bytes"))
 		return
 	}

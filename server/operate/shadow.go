@@ -65,21 +65,24 @@ func selectTopDenied(ctx context.Context, s Server, rates []Rate, latest []denia
 		if err := untruncateKeysAndMarkShadow(ctx, s, chunk); err != nil {
 			return nil, err
 		}
-		var unclear []string
+		var unclear []Rate
 		for _, r := range chunk {
 			// Skip the per-key queries if a node is missing: that node may hold the real denials, and each query
 			// would wait for it.
 			if !degraded && !r.Shadow && !denied[r.Key] && strings.Contains(r.Key, ":") {
-				unclear = append(unclear, Unescape(r.Key))
+				unclear = append(unclear, r)
 			}
 		}
-		deniedMs, err := readLastDenials(ctx, s, unclear, recentMinutes+1)
+		histories, err := readDenialHistories(ctx, s, unclear, false)
 		if err != nil {
 			return nil, err
 		}
+		shadowed := map[string]bool{}
+		for i, history := range histories {
+			shadowed[unclear[i].Key] = isOnlyShadowedLately(parseDenialRecords(history), nowMs)
+		}
 		for _, r := range chunk {
-			ms, known := deniedMs[Unescape(r.Key)]
-			r.Shadow = r.Shadow || (known && ms < nowMs-(recentMinutes+1)*minuteMs)
+			r.Shadow = r.Shadow || shadowed[r.Key]
 			if count[r.Shadow] < topCount {
 				kept = append(kept, r)
 				count[r.Shadow]++
@@ -90,6 +93,12 @@ func selectTopDenied(ctx context.Context, s Server, rates []Rate, latest []denia
 		}
 	}
 	return kept, nil
+}
+
+// isOnlyShadowedLately reports whether a key's latest record is from shadow mode, and it has no recent enforced denial.
+func isOnlyShadowedLately(records []denialRecord, nowMs int64) bool {
+	isRecentDenial := func(d denialRecord) bool { return !d.shadow && d.startMs >= nowMs-(recentMinutes+1)*minuteMs }
+	return len(records) > 0 && records[0].shadow && !slices.ContainsFunc(records, isRecentDenial)
 }
 
 // readLastDenials returns the minute of each key's last enforced denial, in Unix ms. count is the number of recent

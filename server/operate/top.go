@@ -116,13 +116,13 @@ func selectDeniedRows(ctx context.Context, s Server, top *TopKeys, withCounts bo
 	if len(rates) == 0 && !withCounts {
 		return rates, nil
 	}
-	found, err := sendBestEffort(ctx, s, []string{"REFUSALS", "FIND", ":"}) // matches every key under a policy
+	found, err := sendBestEffort(ctx, s, []string{"REFUSALS", "FIND", ""}) // a server of 0.9 rejects the empty part, and then only the sample nominates keys
 	if err != nil {
 		return nil, err
 	}
 	latest := parseDenialRecords(found[0])
 	if withCounts {
-		rates = appendUnsampledKeys(rates, latest, top.TimeMs)
+		rates = nominateKeys(rates, latest, top.TimeMs)
 	}
 	rates, err = selectTopDenied(ctx, s, rates, latest, top.TimeMs, degraded)
 	if err != nil || !withCounts {

@@ -33,6 +33,9 @@ func TopWithoutOverrides(ctx context.Context, s Server) (*TopKeys, error) {
 	return readTopOfLiveShards(ctx, s, topOptions{withCounts: true})
 }
 
+// IsCountShort reports whether denials of the counted minutes may be missing, as after a restart.
+func (t *TopKeys) IsCountShort() bool { return t.CountedSinceMs > firstCountedMinuteMs(t.TimeMs) }
+
 // denialRecord is a row of a REFUSALS reply: the denials of one key in one minute.
 type denialRecord struct {
 	key     string // escaped; set only by REFUSALS FIND
@@ -61,23 +64,29 @@ func (d denialRecord) decayedCount(nowMs int64) float64 {
 	return float64(d.count) * math.Exp2(-float64(ageMs)/minuteMs)
 }
 
-// appendUnsampledKeys appends a row without a rate for each key of latest that rates lacks, the most denied first, up
-// to deniedCount rows in all. It omits a key without a denial in the counted minutes.
-func appendUnsampledKeys(rates []Rate, latest []denialRecord, nowMs int64) []Rate {
-	sampled := map[string]bool{}
-	for _, key := range unescapeRateKeys(rates) {
-		sampled[key] = true
+// nominateKeys adds a row without a rate for each key of latest that rates lacks, and sorts all rows by the most
+// denials that either source shows. It ignores records from before the counted minutes.
+func nominateKeys(rates []Rate, latest []denialRecord, nowMs int64) []Rate {
+	denials := map[string]int64{} // by key, truncated as in TOP
+	truncate := func(escaped string) string {
+		key := Unescape(escaped)
+		return key[:min(len(key), maxTopKeyLen)]
 	}
-	mostDeniedFirst := func(a, b denialRecord) int { return cmp.Compare(b.decayedCount(nowMs), a.decayedCount(nowMs)) }
-	for _, d := range slices.SortedStableFunc(slices.Values(latest), mostDeniedFirst) {
-		key := Unescape(d.key)
-		truncated := key[:min(len(key), maxTopKeyLen)]
-		recent := d.startMs >= firstCountedMinuteMs(nowMs)
-		if recent && !sampled[truncated] && len(rates) < deniedCount {
+	for _, r := range rates {
+		denials[truncate(r.Key)] = r.PerMinute
+	}
+	for _, d := range latest {
+		if d.startMs < firstCountedMinuteMs(nowMs) {
+			continue
+		}
+		estimate, sampled := denials[truncate(d.key)]
+		if !sampled {
 			rates = append(rates, Rate{Key: d.key})
 		}
+		denials[truncate(d.key)] = max(estimate, d.count)
 	}
-	return rates
+	slices.SortStableFunc(rates, func(a, b Rate) int { return cmp.Compare(denials[truncate(b.Key)], denials[truncate(a.Key)]) })
+	return rates[:min(len(rates), deniedCount)]
 }
 
 // readDenialHistories returns the REFUSALS reply for each row. degraded means that a node is not responding, and

@@ -154,3 +154,31 @@ func TestTopWaitsForAMissingNodeOnlyAFewTimes(t *testing.T) {
 		t.Errorf("%d queries for %v", histories, rows)
 	}
 }
+
+func TestTopKeepsAnEarlierBurstAheadOfRecentSingleDenials(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/h")
+	n.deny("abuser", 1000)
+	for range 26 {
+		n.do("THROTTLE plain 1 1/d")
+	}
+	n.at(13 * minuteMs)
+	for i := range topCount + 5 {
+		n.deny(fmt.Sprint(i), 1)
+	}
+	if rows := strings.Fields(n.deniedRows()); len(rows) != topCount || rows[0] != "p:abuser=1000@0" || rows[1] != "plain=25@0" {
+		t.Error(rows)
+	}
+}
+
+func TestTopDoesNotTakeAnOldDenialForShadowMode(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/h")
+	n.deny("abuser", 50)
+	n.at(12 * minuteMs)
+	for i := range deniedCount + 20 {
+		n.deny(fmt.Sprint(i), 1)
+	}
+	n.setSample(sampled("p:abuser", 24, 0))
+	if rows := strings.Fields(n.deniedRows()); rows[0] != "p:abuser=50@0" {
+		t.Error(rows)
+	}
+}

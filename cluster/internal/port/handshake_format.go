@@ -29,8 +29,8 @@ import (
 //
 //	11 release 0.9
 //	12 no marker before a forwarded batch with UNLESSBLOCKED, and no durability in probes and join requests;
-//	   the omitted policies in the reply with a revision's documents; the cost of denials and the rejected logins
-//	   in statistics
+//	   the omitted policies in the reply with a revision's documents; in statistics, the cost of denials, the rejected
+//	   logins and a search for the empty part
 const (
 	classRaft  = 'R'
 	classCalls = 'C'

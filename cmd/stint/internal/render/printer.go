@@ -351,6 +351,8 @@ func (p *Printer) Top(t *operate.TopKeys) {
 		nobody = "The nodes that replied report no denials."
 	case len(shadowed) > 0: // use the past tense, because the next check of a key in shadow mode may be enforced
 		nobody = "Nobody was denied in the last minutes."
+	case t.IsCountShort():
+		nobody = "Nobody was denied since " + p.Moment(t.CountedSinceMs, t.TimeMs) + ". Earlier denials are not on record."
 	}
 	example := ""
 	for _, list := range []struct {
@@ -390,6 +392,9 @@ func (p *Printer) Top(t *operate.TopKeys) {
 			p.printLine("  no key stands out")
 		}
 		p.writeColumns(names, texts)
+		if len(names) > 0 && len(names) < len(list.rates) {
+			p.printLine("  Other keys may be busier, but their estimates are mostly error.")
+		}
 		p.printLine("")
 	}
 	if t.Exceptions != nil {

@@ -45,3 +45,16 @@ func TestTopHidesNoDeniedKey(t *testing.T) {
 		t.Error(&out)
 	}
 }
+
+func TestTopSaysWhatItCannotKnow(t *testing.T) {
+	const minute = 60_000
+	busy := []operate.Rate{{Key: "api:burst", PerMinute: 88, ErrorPerMinute: 419}, {Key: "api:steady", PerMinute: 20}}
+	for since, want := range map[int64]string{45 * minute: "Nobody is denied.\n", 58 * minute: "Nobody was denied since 00:58"} {
+		var out strings.Builder
+		p := Printer{W: &out, Zone: time.UTC}
+		p.Top(&operate.TopKeys{TimeMs: 60 * minute, CountedSinceMs: since, Busy: busy})
+		if !strings.HasPrefix(out.String(), want) || !strings.Contains(out.String(), "Other keys may be busier") {
+			t.Error(&out)
+		}
+	}
+}
