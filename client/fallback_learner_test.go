@@ -109,3 +109,19 @@ func TestWithoutAModeOrMiddlewareNothingIsProbed(t *testing.T) {
 		}
 	})
 }
+
+func TestALateProbeDoesNotUndoANewerMode(t *testing.T) {
+	for _, edit := range [][2]string{{"open", "closed"}, {"closed", "open"}} {
+		bubbleWithRetries(t, Options{}, nil, func(t *testing.T, _ *fake, c *Client) {
+			c.recordFailureMode("ip", edit[0])
+			err := c.learnFailureMode(t.Context(), func(context.Context, ...string) (any, error) {
+				c.recordFailureMode("ip", edit[1])
+				row := []any{"ip", int64(1), int64(9), int64(9), int64(0), int64(0), "ok"}
+				return []any{int64(200), []any{}, "", int64(0), []any{row}, []any{edit[0]}}, nil
+			}, "ip")
+			if closed := failsClosed(c, "ip"); err != nil || closed != (edit[1] == "closed") {
+				t.Errorf("after an edit from %s to %s, closed is %v: %v", edit[0], edit[1], closed, err)
+			}
+		})
+	}
+}

@@ -41,6 +41,7 @@ func (c *Client) resolveMode(mode Mode, policyRef string) Mode {
 // learnFailureMode fetches and caches a policy's failure mode. It uses CHECK, because POLICY GET shows neither the
 // server's --fail nor whether the user may check the policy.
 func (c *Client) learnFailureMode(ctx context.Context, send sendFunc, policyRef string) error {
+	wasClosed := c.resolveMode(Policy, policyRef) == Closed
 	// Send an ID, because CHECK requires one for a concurrency policy.
 	value, err := send(ctx, "CHECK", policyRef, probeKey, "0", "ID", rand.Text(), "TTL", "1s", "WITH", "MODES")
 	if reply.KindOf(err) == reply.NoPermission { // assume closed, so that a missing permission cannot silently disable FAIL closed
@@ -53,7 +54,9 @@ func (c *Client) learnFailureMode(ctx context.Context, send sendFunc, policyRef 
 	if err != nil {
 		return err
 	}
-	c.recordFailureMode(policyRef, mode)
+	if isClosedMode(mode) != wasClosed { // otherwise it could only undo what a newer reply has shown meanwhile
+		c.recordFailureMode(policyRef, mode)
+	}
 	if isFailureModeReason(reason) {
 		return errUndecidedProbe
 	}
@@ -65,12 +68,14 @@ func (c *Client) recordFailureMode(policyRef, mode string) {
 	key := failureModeKey(policyRef)
 	_, wasClosed := c.closedPolicies.Load(key) // so that the usual reply takes no lock
 	switch {
-	case !wasClosed && (mode == "closed" || mode == "local"):
+	case !wasClosed && isClosedMode(mode):
 		c.closedPolicies.Store(key, nil)
 	case wasClosed && (mode == "open" || mode == "error"):
 		c.closedPolicies.Delete(key)
 	}
 }
+
+func isClosedMode(mode string) bool { return mode == "closed" || mode == "local" }
 
 // decodeFailureModeProbe reads the reply of CHECK WITH MODES for one limit. The mode is "" if the node does not know the policy yet.
 func decodeFailureModeProbe(policyRef string, value any) (mode, reason string, err error) {

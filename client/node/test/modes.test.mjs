@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Limiter } from "stint";
 import { rateLimit } from "stint/express";
 import { captureLog } from "./helpers.mjs";
-import { assertOutcome, decision, DOWN, sendRequest, setUp, startNode, watch } from "./scripted.mjs";
+import { assertOutcome, decision, DOWN, encode, sendRequest, setUp, startNode, watch } from "./scripted.mjs";
 
 /** Returns a node whose policies have the failure modes in `modes`. */
 async function start(t, modes) {
@@ -57,6 +57,21 @@ for (const [name, reply] of [["no leader", () => DOWN], ["silence", () => undefi
     assert.equal(await statusInOutage("login"), 503);
   });
 }
+
+test("a late probe does not undo a newer mode", async (t) => {
+  const modes = { login: "open" };
+  const { node, limiter, pass, statusInOutage } = await start(t, modes);
+  let probeSocket;
+  node.probe = (_, socket) => void (probeSocket = socket);
+  rateLimit({ limiter, policy: "login" });
+  await pass(100);
+  modes.login = "closed";
+  sendRequest({ limiter, policy: "login" });
+  await pass(100);
+  probeSocket.write(encode([...decision(), ["open"]]));
+  await pass(100);
+  assert.equal(await statusInOutage("login"), 503);
+});
 
 test("a reconnect refreshes the modes", async (t) => {
   const { node, limiter, pass, takeProbed } = await start(t, { api: "open" });

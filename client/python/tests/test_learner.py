@@ -106,6 +106,20 @@ def test_only_an_outage_is_dialled_every_second(error: stint.StintError, want: l
     assert prober.dialled_at == want
 
 
+@pytest.mark.parametrize(("before", "after"), [(b"open", b"closed"), (b"closed", b"open")])
+def test_a_late_probe_does_not_undo_a_newer_mode(before: bytes, after: bytes) -> None:
+    prober = ScriptedProber(b"login")
+    prober.modes.set_mode(b"login", before)
+
+    def exchange(_: object) -> list[tuple[Any, bool]]:
+        prober.modes.set_mode(b"login", after)
+        return [([*decision(row()), [before]], False)]
+
+    prober.pipeline.round_trip = exchange
+    prober.run_step()
+    assert fails_closed(prober.modes) == (after == b"closed")
+
+
 def test_made_up_policies_are_bounded_and_forgotten() -> None:
     prober = ScriptedProber(b"login")
     for i in range(2 * MAX_WATCHED):

@@ -84,7 +84,10 @@ export class ModeLearner {
     call.background = true;
     this.#outstanding.add(call);
     try {
-      const { reason } = this.#policies.learnFromProbe(policy, await this.#transport.send(call));
+      const wasClosed = this.#policies.failsClosed(policy);
+      const reply = await this.#transport.send(call);
+      if (this.#policies.failsClosed(policy) !== wasClosed) return true; // a request's reply has shown an edit, which this one may precede
+      const { reason } = this.#policies.learnFromProbe(policy, reply);
       if (isFailureModeReason(reason)) this.#due.add(policy);
       return true;
     } catch (error) {

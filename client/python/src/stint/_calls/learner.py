@@ -23,7 +23,7 @@ from .._connection.endpoint import Node
 from .._connection.pipeline import Pipeline
 from .._errors import InternalError, StintError, Unavailable, UnknownPolicy
 from .._result import FAILURE_MODES, REASON, Result
-from .modes import FailureModeCache, WatchedPolicies
+from .modes import CLOSED_MODES, FailureModeCache, WatchedPolicies
 from .probes import PROBE_KEY, make_probe
 
 BATCH = 128  # max probes per write
@@ -123,22 +123,25 @@ class Prober:
     def _probe_policies(self, policies: list[bytes], now: float) -> bool:
         """Returns whether the server has decided all probes."""
         calls = [make_probe([(policy, PROBE_KEY, 0)], _new_id(), PROBE_TTL, window=0.0) for policy in policies]
+        were_closed = {policy for policy in policies if self._modes.fails_closed([(policy, PROBE_KEY, 0)])}
         replies = self.pipeline.round_trip([call.command + call.options for call in calls])
         all_decided = True
         for policy, (reply, _) in zip(policies, replies, strict=True):
-            is_decided = self._apply_reply(policy, reply)
+            is_decided = self._apply_reply(policy, reply, was_closed=policy in were_closed)
             self._due_at[policy] = now + (REFRESH_INTERVAL if is_decided else 0.0)
             all_decided &= is_decided
         return all_decided
 
-    def _apply_reply(self, policy: bytes, reply: Any) -> bool:
+    def _apply_reply(self, policy: bytes, reply: Any, was_closed: bool) -> bool:
         """Returns whether the server has decided the probe. Any error keeps the mode that is known."""
         if isinstance(reply, UnknownPolicy):
             self._watched.discard(policy)
         if isinstance(reply, StintError):
             return not _is_transient(reply)
         result = Result(reply)
-        self._modes.learn_modes([(policy, PROBE_KEY, 0)], result)
+        is_closed = any(mode in CLOSED_MODES for mode in result._modes or ())
+        if is_closed != was_closed:  # otherwise it could only undo what a newer reply has shown meanwhile
+            self._modes.learn_modes([(policy, PROBE_KEY, 0)], result)
         return result._rows[0][REASON] not in FAILURE_MODES
 
 
