@@ -33,7 +33,7 @@ func (tx *Tx) Delete(key []byte) bool {
 var ErrResetBilled = errors.New("the policy is a billed quota, and a reset would give its allowance away again: add units with GRANT")
 
 // ResetLimit forgets the usage and the ban of a key under p, and reports whether it had either. Leases stay, because
-// their work still runs. Errors: ErrResetBilled, and those of Unban.
+// their work still runs. Errors: ErrResetBilled, ErrOOM, ErrTooLarge.
 func (tx *Tx) ResetLimit(p *Policy, key []byte) (bool, error) {
 	switch {
 	case tx.isBilled(p):

@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// setOutage implements DEBUG OUTAGE. During an outage, only the connection keep is served, and the ports refuse
-// connections as those of a stopped server do. The system gives a TCP port to no other process meanwhile, because
-// that connection still uses it.
+// setOutage implements DEBUG OUTAGE. During an outage, only the connection with the ID keep is served, and the ports
+// refuse connections as if the server had stopped. The kernel gives the TCP port to no other process meanwhile, because
+// the kept connection still uses the port.
 func (s *Server) setOutage(on bool, keep uint64) error {
 	if !on {
 		s.transport.Resume()

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A report's verdict is that of a request of one unit. A key with 30 units left passes it, although its requests
+// A report's verdict is for a request of one unit. A key with 30 units left is allowed, although its requests
 // that cost 50 are denied. So the report also checks the cost of the key's last denial.
 
 // costNoticeMs is how long a denial's cost stays in the report, unless the wait that it was told lasts longer.

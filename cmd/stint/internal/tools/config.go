@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Exit codes of `stint config diff --exit-code`, which are those of diff(1).
+// Exit codes of `stint config diff --exit-code`. diff(1) uses the same codes.
 const (
 	diffSame    = 0
 	diffDiffers = 1
