@@ -101,7 +101,7 @@ func (r *benchRun) planExtras(p program) []tablePlan {
 		r.planGoBenchmark("embedded", 5, "./server/embedded", "Decision", map[string]string{"ns/op": callColumn, "allocs/op": "allocations"}),
 		r.planGoBenchmark("loan", 5, "./server/embedded", "Loan", map[string]string{"ns/Allow": "x/time/rate, ns", "ns/Limit": "from a loan, ns", "ratio": "ratio"}),
 		r.planGoBenchmark("hot-key", 3, "./cmd/stint/e2e/cluster", "HotKey", map[string]string{"decisions/s": "decisions/s", "%local": "decided locally, %"}),
-		r.planExternalTable("borrowers", "go", "test", "-vet=off", "-tags", "slow", "-count", "1", "-v", "-run", "Figures", "./client/borrow"),
+		r.planExternalTable("borrowers", "go", "test", "-vet=off", "-tags", "slow", "-count", "1", "-v", "-run", "Figures", "./client/borrow/internal/served"),
 		r.planClients("clients", "decisions", 7),
 	}
 }

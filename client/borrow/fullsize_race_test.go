@@ -11,11 +11,11 @@ import (
 )
 
 func TestColdKeysCostNothingAndHotOnesAreBounded(t *testing.T) {
-	alone(t, func(w *world, b *Borrower) {
+	withLender(t, func(t *testing.T, b *Borrower) {
 		for i := range 200_000 {
 			b.Take(&Request{Key: Key{Policy: "api", Key: fmt.Sprint(i / 3)}, Cost: 1})
 			if i%1000 == 0 {
-				ask(b, hot, trip)
+				ask(b, hot, time.Millisecond)
 			}
 		}
 		if s := b.Stats(); len(b.snapshot()) != 1 || s.Keys != 1 {
@@ -32,11 +32,11 @@ func TestColdKeysCostNothingAndHotOnesAreBounded(t *testing.T) {
 		if len(b.snapshot()) != maxKeys {
 			t.Errorf("%d keys are known", len(b.snapshot()))
 		}
-	}, api)
+	})
 }
 
 func TestKeysThatCannotBorrowLeaveRoom(t *testing.T) {
-	alone(t, func(w *world, b *Borrower) {
+	withLender(t, func(t *testing.T, b *Borrower) {
 		each := func(requests int) {
 			for i := range maxKeys + 500 {
 				r := Request{Key: Key{Policy: "user", Key: fmt.Sprint(i)}, Cost: 1}
@@ -54,5 +54,5 @@ func TestKeysThatCannotBorrowLeaveRoom(t *testing.T) {
 			}
 		}
 		warm(t, b, hot)
-	}, api, "POLICY SET user 20 100/m")
+	})
 }

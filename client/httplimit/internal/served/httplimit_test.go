@@ -3,7 +3,6 @@
 package served
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,13 +16,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
 	"github.com/stint-dev/stint/client"
 	. "github.com/stint-dev/stint/client/httplimit"
-	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -52,39 +50,29 @@ func newClient(t *testing.T, o client.Options) *client.Client {
 
 // serve runs a server until the test ends, and returns its address.
 func serve(t *testing.T) string {
-	ks, err := engine.New(engine.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := server.New(server.Config{
-		Keyspace: ks, Addrs: []string{"127.0.0.1:0"}, MaxClients: 100, MaxOutput: 1 << 20, MaxArgument: 1 << 20,
-		Log: slog.New(slog.DiscardHandler), Durability: "none", Interval: time.Second, EventLoops: 2,
+	s, err := embedded.Start(t.Context(), embedded.Config{
+		Addrs: []string{"127.0.0.1:0"}, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Listen(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- s.Serve() }()
 	t.Cleanup(func() {
-		if err := errors.Join(s.Shutdown(context.Background()), <-ended); err != nil {
+		if err := s.Shutdown(context.Background()); err != nil {
 			t.Error(err)
 		}
 	})
-	tx := ks.Begin(time.Now().UnixNano())
-	defer tx.End()
+	admin := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", Dialer: s.Dial})
+	defer admin.Close()
 	for name, text := range policies {
-		p, wrong := policy.Parse([]byte(name), bytes.Fields([]byte(text)))
-		if wrong != nil {
-			t.Fatal(wrong)
+		args := []any{"POLICY", "SET", name}
+		for word := range strings.FieldsSeq(text) {
+			args = append(args, word)
 		}
-		if err := tx.SetPolicy(p); err != nil {
+		if err := admin.Do(t.Context(), args...).Err(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return s.Addrs()[0].String()
+	return s.Addrs().Redis[0].String()
 }
 
 // everywhere runs a test with both clients.

@@ -1,10 +1,12 @@
 //go:build !race
 
-package borrow
+package served
 
 import (
 	"testing"
 	"time"
+
+	. "github.com/stint-dev/stint/client/borrow"
 )
 
 func TestRequestsAllocateNothing(t *testing.T) {

@@ -1,4 +1,4 @@
-package borrow
+package served
 
 import (
 	"math/rand/v2"

@@ -1,27 +1,39 @@
-package borrow
+// Package served tests borrow through its exported API, with a real server. In that package's folder, these tests
+// would put the server's dependencies into the go.sum of every user.
+package served
 
 import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/stint-dev/stint/engine"
+	"github.com/redis/go-redis/v9"
+
+	. "github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
-// world is the real commands on a real engine, behind a network, in the virtual time of synctest.
+// executor is the part of an embedded server's direct transport that runs any command.
+type executor interface {
+	Exec(ctx context.Context, dst []byte, args ...[]byte) ([]byte, error)
+}
+
+// world is a real server behind a network, in the virtual time of synctest.
 type world struct {
-	t    testing.TB
-	ks   *engine.Keyspace
-	exec command.Executor
+	t      testing.TB
+	server executor
+	admin  *redis.Client // for STATS, which needs a connection
 
 	mu       sync.Mutex
 	rng      *rand.Rand
@@ -33,24 +45,25 @@ type world struct {
 }
 
 func newWorld(t testing.TB, seed uint64, setup ...string) *world {
-	ks, err := engine.New(engine.Options{})
+	server, err := embedded.Start(t.Context(), embedded.Config{Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{t: t, ks: ks, rng: rand.New(rand.NewPCG(seed, 24)), oneWay: 500 * time.Microsecond}
-	w.exec.Table = command.NewTable(command.StoreCommands()...)
+	t.Cleanup(func() { _ = server.Shutdown(context.Background()) })
+	w := &world{t: t, server: server.Direct().(executor), rng: rand.New(rand.NewPCG(seed, 24)), oneWay: 500 * time.Microsecond}
+	// go-redis resolves a host name even with a Dialer, and the resolver cannot be shared among synctest bubbles.
+	w.admin = redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", Dialer: server.Dial, Protocol: 2})
+	t.Cleanup(func() { _ = w.admin.Close() })
 	for _, line := range setup {
 		w.must(line)
 	}
 	return w
 }
 
-func (w *world) must(line string) any {
-	reply := w.run(strings.Fields(line))
-	if e, ok := reply.(Refusal); ok {
+func (w *world) must(line string) {
+	if e, ok := w.run(strings.Fields(line)).(Refusal); ok {
 		w.t.Fatalf("%s: %s", line, e)
 	}
-	return reply
 }
 
 // run runs a command at once.
@@ -59,13 +72,11 @@ func (w *world) run(words []string) any {
 	for i := range words {
 		args[i] = []byte(words[i])
 	}
-	cmd, wrong := w.exec.Table.Find(args)
-	if cmd == nil {
-		return Refusal(wrong)
+	out, err := w.server.Exec(context.Background(), nil, args...)
+	if err != nil {
+		w.t.Errorf("%s: %v", words, err)
+		return nil
 	}
-	tx := w.ks.Begin(time.Now().UnixNano())
-	out, _ := w.exec.Execute(tx, []store.Request{{Args: args, Cmd: cmd.Index(), Proto: 2}}, nil)
-	tx.End()
 	return decode(bufio.NewReaderSize(bytes.NewReader(out), 16))
 }
 
@@ -150,11 +161,40 @@ func (w *world) limit(r *Request) bool {
 	return len(reply) > 0 && reply[0] == int64(1)
 }
 
-func (w *world) inspect(key string) engine.Info {
-	tx := w.ks.Begin(time.Now().UnixNano())
-	defer tx.End()
-	i, _ := tx.Inspect([]byte(key))
-	return i
+// keyInfo holds fields of INSPECT.
+type keyInfo struct {
+	Used, Remaining, Lent, Loans int64
+
+	ResetMs int64 `json:"reset_ms"`
+	BanMs   int64 `json:"banned_ms"`
+}
+
+// policyStats holds fields of STATS.
+type policyStats struct {
+	Allowed, Refused, Units, Borrows, Lost, Lent, Spent, Returned int64
+}
+
+func (w *world) inspect(key string) keyInfo    { return queryMap[keyInfo](w, "INSPECT", key) }
+func (w *world) stats(name string) policyStats { return queryMap[policyStats](w, "STATS", name) }
+
+// queryMap runs a command that replies with a map, and fills a struct from it. A nil reply leaves it zero.
+func queryMap[T any](w *world, args ...any) (record T) {
+	reply, err := w.admin.Do(w.t.Context(), args...).Slice()
+	if err != nil && !errors.Is(err, redis.Nil) {
+		w.t.Fatalf("%s: %v", args, err)
+	}
+	fields := map[string]any{}
+	for pair := range slices.Chunk(reply, 2) {
+		fields[pair[0].(string)] = pair[1]
+	}
+	text, err := json.Marshal(fields)
+	if err == nil {
+		err = json.Unmarshal(text, &record)
+	}
+	if err != nil {
+		w.t.Fatalf("%s: %v", args, err)
+	}
+	return record
 }
 
 // outcome counts the requests of a run. wrong is how many more a server without loans would have allowed.

@@ -1,4 +1,4 @@
-package borrow
+package served
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -16,6 +17,10 @@ const (
 	api     = "POLICY SET api 10000 10000/s"
 	horizon = 100 * time.Millisecond // of api
 	trip    = time.Millisecond
+
+	pipelineTimeout = time.Second      // of the borrower's commands
+	nextProbe       = 11 * time.Second // by then, a borrower that got no loan has asked again
+	forgotten       = 5 * time.Second  // by then, a borrower has dropped an idle key
 )
 
 var hot = Key{Policy: "api", Key: "k"}
@@ -74,7 +79,7 @@ func TestChangesArriveWithinAHorizon(t *testing.T) {
 					t.Errorf("the reason is %v", r.Reason)
 				}
 				w.must(c.undo)
-				ask(b, hot, time.Duration(probeInterval+idleCheckInterval))
+				ask(b, hot, nextProbe)
 				warm(t, b, hot)
 			}, api)
 		})
@@ -110,25 +115,6 @@ func TestALoanOutlastsAnOutageByItsTTLAndNoLonger(t *testing.T) {
 	}, api)
 }
 
-// The monotonic clock stops while a machine is suspended, and the wall clock can be set back.
-func TestEitherClockEndsALoan(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fresh := func() *loan {
-			return &loan{id: "a", stock: 5, until: instant{10 * ms, time.Now().UnixNano() + 10*ms}}
-		}
-		use := &Request{Cost: 1}
-		if l := fresh(); !l.decideWithoutCharging(use, 10*ms-1) || l.decideWithoutCharging(use, 10*ms) {
-			t.Error("the monotonic clock does not end it")
-		}
-		l := fresh()
-		before := l.decideWithoutCharging(use, 0)
-		<-time.After(10 * time.Millisecond)
-		if !before || l.decideWithoutCharging(use, wallCheckInterval) {
-			t.Error("the wall clock does not end it")
-		}
-	})
-}
-
 func TestAForgottenLoanIsReplaced(t *testing.T) {
 	alone(t, func(w *world, b *Borrower) {
 		warm(t, b, hot)
@@ -149,12 +135,12 @@ func TestEveryTokenIsAccountedForAtTheEnd(t *testing.T) {
 			alone(t, func(w *world, b *Borrower) {
 				warm(t, b, hot)
 				end(w, b)
-				s, c := b.Stats(), w.ks.PolicyStats()[0]
+				s, c := b.Stats(), w.stats("api")
 				if s.Keys+s.Tokens != 0 || c.Allowed != s.Allowed || c.Spent != s.Allowed || c.Lent != c.Spent+c.Returned || c.Borrows != s.Commands {
 					t.Errorf("the server has counted %+v, the borrower %+v", c, s)
 				}
-				<-time.After(time.Duration(forgetIdle + 2*idleCheckInterval))
-				if _, local := ask(b, hot, trip); local || len(b.snapshot()) > 0 || b.Stats() != s {
+				<-time.After(forgotten)
+				if _, local := ask(b, hot, trip); local || b.Stats() != s {
 					t.Errorf("the key is not forgotten: %+v", b.Stats())
 				}
 			}, api)
@@ -205,7 +191,7 @@ func TestASlowServerStillLends(t *testing.T) {
 		ask(b, hot, 10*time.Second)
 		before := b.Stats().Allowed
 		ask(b, hot, 10*time.Second)
-		if c, local := w.ks.PolicyStats()[0], b.Stats().Allowed-before; local < 9500 || c.Lost > 0 {
+		if c, local := w.stats("api"), b.Stats().Allowed-before; local < 9500 || c.Lost > 0 {
 			t.Errorf("%d of 10,000 were local: %+v", local, c)
 		}
 	}, api)
@@ -232,9 +218,10 @@ func TestTakeAllIsAllOrNothing(t *testing.T) {
 			t.Fatalf("%+v, local %v", all, local)
 		}
 		b.Close()
-		s, c := b.Stats(), w.ks.PolicyStats()
-		if s.Allowed != 1000 || c[0].Units != 3000 || c[1].Units != 1000 || c[0].Refused != 0 || c[1].Refused != s.Refused {
-			t.Errorf("the server has counted %+v, the borrower %+v", c, s)
+		s, c := b.Stats(), w.stats("api")
+		small := w.stats("small")
+		if s.Allowed != 1000 || c.Units != 3000 || small.Units != 1000 || c.Refused != 0 || small.Refused != s.Refused {
+			t.Errorf("the server has counted %+v and %+v, the borrower %+v", c, small, s)
 		}
 	}, api, "POLICY SET small 1000 1/h BORROW 100ms")
 }
@@ -248,7 +235,7 @@ func TestNothingIsBorrowedBesideALimitThatCannotBe(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			alone(t, func(w *world, b *Borrower) {
 				askAll(b, 5*time.Second, func(i int) []Request { return []Request{{Key: hot, Cost: 1}, {Key: other(i), Cost: 1}} })
-				if c := w.ks.PolicyStats()[0]; c.Lent != 0 {
+				if c := w.stats("api"); c.Lent != 0 {
 					t.Errorf("%+v", c)
 				}
 			}, api)

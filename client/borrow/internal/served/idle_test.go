@@ -1,10 +1,12 @@
-package borrow
+package served
 
 import (
 	"context"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	. "github.com/stint-dev/stint/client/borrow"
 )
 
 // A tenant that is over its own limit must not hold the tokens of a limit that it shares with others.

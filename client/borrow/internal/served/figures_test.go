@@ -1,6 +1,6 @@
 //go:build slow && !race
 
-package borrow
+package served
 
 import (
 	"fmt"

@@ -1,6 +1,6 @@
 //go:build integration
 
-package borrow
+package served
 
 import (
 	"fmt"

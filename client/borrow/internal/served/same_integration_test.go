@@ -1,10 +1,12 @@
 //go:build integration
 
-package borrow
+package served
 
 import (
 	"testing"
 	"time"
+
+	. "github.com/stint-dev/stint/client/borrow"
 )
 
 // load sends requests as the client does, and returns how many pass. b may be nil.

@@ -1,15 +1,11 @@
-package borrow
+package served
 
 import (
 	"testing"
 	"time"
-)
 
-func (b *Borrower) snapshot() []*loan {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.loans
-}
+	. "github.com/stint-dev/stint/client/borrow"
+)
 
 func TestARefundIsLocalUntilItsTokensAreReported(t *testing.T) {
 	alone(t, func(w *world, b *Borrower) {
@@ -25,7 +21,7 @@ func TestARefundIsLocalUntilItsTokensAreReported(t *testing.T) {
 			t.Error("more is given back than was taken")
 		}
 		b.Close()
-		if c := w.ks.PolicyStats()[0]; c.Spent != b.Stats().Allowed-1 || c.Lent != c.Spent+c.Returned {
+		if c := w.stats("api"); c.Spent != b.Stats().Allowed-1 || c.Lent != c.Spent+c.Returned {
 			t.Errorf("the server has counted %+v, the borrower %+v", c, b.Stats())
 		}
 	}, api)
