@@ -43,8 +43,8 @@
 //	client.go, options.go  New, Close and Options
 //	check*.go              Throttle, Limit and the other checks: their options, commands and results
 //	lease*.go              Lease, Acquire, Renew, Release and Hold
-//	send*.go               sending a command: timeouts, retries, failover and the circuit breaker
-//	errors.go              the exported errors, and the classification of failures
+//	send*.go               sending a command: timeouts, retries, failover, the kinds of failures and the circuit breaker
+//	errors.go              the errors that callers get
 //	fallback*.go           the failure modes, and the policies and blocks that they remember
 //	settlement*.go         final costs and cancellations: the state machine, Settle, and the queue for outages
 //	borrow_wiring.go       Options.Borrow, on top of package borrow
