@@ -19,6 +19,8 @@ import (
 
 // Client calls one server, or the nodes of one cluster. Make it with New.
 type Client struct {
+	hookHolder
+
 	nodes       []*conn.Link
 	currentNode atomic.Uint32    // index of the node that gets calls, modulo len(nodes)
 	dialer      *conn.Dialer     // nil with Options.Redis
@@ -53,8 +55,7 @@ type Client struct {
 	denials share.Denials
 	tiers   tieredPolicySet
 
-	middleware    atomic.Value // state shared by all middleware of this client; see admit.Shared
-	hasMiddleware atomic.Bool  // a middleware without its own failure mode exists
+	hasMiddleware atomic.Bool // a middleware without its own failure mode exists
 
 	failedAt []atomic.Int64 // when failover last saw each node fail, in ns since Client.epoch
 	epoch    time.Time
@@ -120,6 +121,7 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 		c.worker.Go(func() { c.local.runExpirySweep(ctx) })
 	}
 	c.learner = c.newPolicyLearner()
+	c.setMiddlewareHooks()
 	c.addNodes(&o, dial)
 	c.failedAt = make([]atomic.Int64, len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {

@@ -74,7 +74,7 @@ func (c *Client) newPolicyLearner() *policyLearner {
 	return nil
 }
 
-// watchForMiddleware implements admit.Watch.
+// watchForMiddleware implements admit.Hooks.Watch.
 func (c *Client) watchForMiddleware(policyRef string) {
 	c.hasMiddleware.Store(true)
 	if c.learner != nil {

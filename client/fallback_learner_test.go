@@ -20,8 +20,8 @@ func failsClosed(c *Client, policy string) bool {
 func TestAnIdleMiddlewareLearnsAnEdit(t *testing.T) {
 	log := watchLosses(t)
 	bubbleWithRetries(t, Options{}, withModes(map[string]any{"ip": "open", "key": "closed"}), func(t *testing.T, f *fake, c *Client) {
-		admit.Watch(c, "ip@pro")
-		admit.Watch(c, "key")
+		admit.HooksOf(c).Watch("ip@pro")
+		admit.HooksOf(c).Watch("key")
 		if failsClosed(c, "ip") || !failsClosed(c, "key") {
 			t.Error("the modes are not known before the first request")
 		}
@@ -45,7 +45,7 @@ func TestAFailedProbeIsRepeatedAndInvisible(t *testing.T) {
 	for fault, answer := range faults {
 		bubbleWithRetries(t, Options{Failures: 1}, nil, func(t *testing.T, f *fake, c *Client) {
 			f.set(answer == nil, answer)
-			admit.Watch(c, "ip")
+			admit.HooksOf(c).Watch("ip")
 			time.Sleep(7500 * time.Millisecond)
 			if stats := c.Stats(); stats != (Stats{}) || c.outage.running.Load() || len(f.took()) > 8 {
 				t.Errorf("%s: %+v", fault, stats)
@@ -65,7 +65,7 @@ func TestAProbeTriesTheOtherNodes(t *testing.T) {
 		nodes[0].network = func(context.Context, string, string) (net.Conn, error) {
 			return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 		}
-		admit.Watch(c, "ip")
+		admit.HooksOf(c).Watch("ip")
 		time.Sleep(learnTimeout)
 		if !failsClosed(c, "ip") || c.currentNode.Load() != 0 {
 			t.Errorf("the mode is not learned, or calls now go to node %d", c.currentNode.Load())
@@ -75,7 +75,7 @@ func TestAProbeTriesTheOtherNodes(t *testing.T) {
 
 func TestModesAreLearnedAgainAfterAReconnect(t *testing.T) {
 	bubbleWithRetries(t, Options{}, withModes(map[string]any{"ip": "open"}), func(t *testing.T, f *fake, c *Client) {
-		admit.Watch(c, "ip")
+		admit.HooksOf(c).Watch("ip")
 		time.Sleep(2 * refetchPause)
 		f.set(false, always(hangUp{}))
 		time.AfterFunc(time.Millisecond, func() { f.set(false, withModes(map[string]any{"ip": "closed"})) })
@@ -90,7 +90,7 @@ func TestOnlyAMiddlewaresPolicyIsWatchedWhileItIsUnknown(t *testing.T) {
 	unknown := failure("ERR unknown policy 'p'")
 	bubbleWithRetries(t, Options{Mode: Policy}, withModes(map[string]any{"ip": unknown, "p": unknown}), func(t *testing.T, f *fake, c *Client) {
 		timeCheck(t, c, "k")
-		admit.Watch(c, "ip")
+		admit.HooksOf(c).Watch("ip")
 		time.Sleep(modeRefresh / 2)
 		f.took()
 		time.Sleep(modeRefresh)

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/client/borrow"
@@ -15,14 +14,14 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-func init() {
-	admit.Func = (*Client).admit
-	admit.Hold = (*Client).holdRequestLease
-	admit.Watch = func(c any, policy string) { c.(*Client).watchForMiddleware(policy) }
-	admit.Shared = func(c any) *atomic.Value { return &c.(*Client).middleware }
+// hookHolder is an alias, so that the field that Client embeds is unexported.
+type hookHolder = admit.Holder[Result]
+
+func (c *Client) setMiddlewareHooks() {
+	*admit.HooksOf(c) = admit.Hooks[Result]{Check: c.admit, HoldLease: c.holdRequestLease, Refund: c.refundOrQueue, Watch: c.watchForMiddleware}
 }
 
-// admit checks the limits of an HTTP request for package httplimit. admit.Func describes its results.
+// admit checks the limits of an HTTP request for package httplimit. admit.Hooks describes its results.
 //
 // If the request may not run, admit cancels any charges made under a request ID. If it may run, the charges stay,
 // so that the limits that could be decided keep counting. If release is not nil, the caller must call it when the

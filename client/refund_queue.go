@@ -4,14 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"time"
-
-	"github.com/stint-dev/stint/client/internal/admit"
 )
 
 // refundWindow is how long the settlement queue retries a refund.
 const refundWindow = 10 * time.Minute
-
-func init() { admit.Refund = (*Client).refundOrQueue }
 
 // refundOrQueue gives back units of the request with the Result of, for package httplimit. Like Reservation.Settle,
 // it makes at most one attempt, even if ctx has ended, and queues the refund in an outage.

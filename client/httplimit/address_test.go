@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"testing"
+
+	"github.com/stint-dev/stint/client/internal/admit"
 )
 
 func TestTheClientsAddress(t *testing.T) {
@@ -31,7 +33,7 @@ func TestAWarningIfTooFewProxiesAreTrusted(t *testing.T) {
 	for hops, want := range map[string]bool{"198.51.100.1, 172.16.0.1": true, "192.168.0.1, 172.16.0.1": false, "172.16.0.1, 198.51.100.1": false} {
 		c := alone(t)
 		New(c, "ten", Address("10.0.0.0/8"))(respond(http.StatusOK)).ServeHTTP(httptest.NewRecorder(), from("10.0.0.1:80", "X-Forwarded-For", hops))
-		if got := warningsFor(c)[proxyAddress].Load(); got != want {
+		if got := (warnings{&admit.HooksOf(c).Warned}).isLogged(proxyAddress); got != want {
 			t.Errorf("%s: warned: %v", hops, got)
 		}
 	}

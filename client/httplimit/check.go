@@ -44,36 +44,6 @@ type requestCheck struct {
 	release func() // releases any leases that the request may hold after an error or from a failure mode; may be nil
 }
 
-func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	if m.skip != nil && m.skip(r) {
-		next.ServeHTTP(w, r)
-		return
-	}
-	p := requestCheck{middleware: m, r: r, from: m.inputs.resolveClientAddress(r), layer: newLayerContext(r, m)}
-	m.warnings.warnIfAddressSuspect(r, p.from)
-	m.warnings.warnIfPreflight(r)
-	p.checkAndRun(w, next)
-}
-
-// checkAndRun checks the request, and either writes a denial or runs the handler, after any delay from a leaky bucket.
-func (p *requestCheck) checkAndRun(w http.ResponseWriter, next http.Handler) {
-	ctx := p.r.Context()
-	defer p.releaseUnrenewedLeases()
-	d := p.check(ctx)
-	p.setHeaderFields(w.Header(), d)
-	if !d.Allowed {
-		p.writeDenial(w, d)
-		return
-	}
-	p.holdLeases(p.charges, func() {
-		if !sleepContext(ctx, p.delay) { // the request was cancelled; running it now would let callers skip the queue by hanging up
-			p.writeUnavailable(w)
-			return
-		}
-		p.runHandler(w, next)
-	})
-}
-
 // check charges the part of the request's cost that earlier layers have not charged, and returns the decision.
 func (p *requestCheck) check(ctx context.Context) *Decision {
 	p.charges = p.buildCharges()
@@ -126,12 +96,6 @@ func (p *requestCheck) buildCharges() []limitCharge {
 	return charges
 }
 
-// admitRequest is the unexported method Client.admit, obtained through package admit.
-var admitRequest = admit.Func.(func(*client.Client, context.Context, []admit.Limit) (client.Result, []client.Result, func(), error))
-
-// holdLease is the unexported method Client.holdRequestLease, obtained in the same way.
-var holdLease = admit.Hold.(func(*client.Client, context.Context, string, string, *client.Result) func())
-
 // sendCharges checks the charges that no earlier layer covers. It returns the combined result, whose Allowed says
 // whether the request may run even if err is not nil. If decided is true, it has stored the result of each charge.
 func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, decided bool, err error) {
@@ -148,7 +112,7 @@ func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, deci
 		return client.Result{Allowed: true}, true, nil
 	}
 	var each []client.Result
-	all, each, p.release, err = admitRequest(p.client, ctx, limits)
+	all, each, p.release, err = p.hooks.Check(ctx, limits)
 	if each == nil {
 		return all, false, err
 	}
@@ -158,66 +122,4 @@ func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, deci
 		}
 	}
 	return all, true, err
-}
-
-func (p *requestCheck) releaseUnrenewedLeases() {
-	if p.release != nil {
-		p.release()
-	}
-}
-
-// holdLeases keeps the charges' leases renewed until work returns or panics, and then releases them.
-func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
-	first := slices.IndexFunc(charges, func(t limitCharge) bool { return t.result.Lease != "" })
-	if first < 0 {
-		work()
-		return
-	}
-	t := &charges[first]
-	defer p.layer.endLease(t)
-	release := holdLease(p.client, p.r.Context(), t.base, t.id, &t.result)
-	defer release()
-	p.holdLeases(charges[first+1:], work)
-}
-
-// sleepContext waits for d, the delay from a leaky bucket. It returns false if ctx ends first.
-func sleepContext(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return true
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// runHandler runs the handler, and refunds the request if the option Refund selects the response's status.
-func (p *requestCheck) runHandler(w http.ResponseWriter, next http.Handler) {
-	p.layer.serveWithRequestCopy(p.r, func(r *http.Request) {
-		if p.refund == nil {
-			next.ServeHTTP(w, r)
-			return
-		}
-		serveAndReportStatus(w, r, next, p.refundByStatus)
-	})
-}
-
-// refundOrQueue is the unexported method Client.refundOrQueue, obtained through package admit.
-var refundOrQueue = admit.Refund.(func(*client.Client, context.Context, string, string, int64, *client.Result))
-
-// refundByStatus refunds this layer's charges if the option Refund selects the status, except for the units that other
-// layers still charge.
-func (p *requestCheck) refundByStatus(status int) {
-	if !p.refund(status) {
-		return
-	}
-	for i := range p.charges {
-		for _, r := range p.layer.withdrawCharge(&p.charges[i]) {
-			refundOrQueue(p.client, p.r.Context(), r.of.base, r.of.id, r.units, &r.of.result)
-		}
-	}
 }

@@ -1,7 +1,9 @@
 package httplimit
 
 import (
+	"context"
 	"net/http"
+	"time"
 
 	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/client/internal/admit"
@@ -21,7 +23,8 @@ type limit struct {
 
 type middleware struct {
 	client      *client.Client
-	warnings    *warnings
+	hooks       *admit.Hooks[client.Result]
+	warnings    warnings
 	limits      []limit
 	inputs      keyInputs // merged from the keys of all limits
 	cost        func(*http.Request) int64
@@ -52,17 +55,63 @@ func (m *middleware) addLimit(policy string, key Key, running bool) {
 // as 10 s: the middleware renews the lease of a long request, and denied callers are told to come back after that
 // time.
 func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
-	m := &middleware{client: limits, warnings: warningsFor(limits), fields: RateLimit, observe: new(errorLog).observe}
+	hooks := admit.HooksOf(limits)
+	m := &middleware{client: limits, hooks: hooks, warnings: warnings{logged: &hooks.Warned}, fields: RateLimit, observe: new(errorLog).observe}
 	m.addLimit(policy, key, false)
 	for _, o := range options {
 		o(m)
 	}
 	if m.fail == admit.FailUnset {
 		for i := range m.limits {
-			admit.Watch(limits, m.limits[i].base)
+			hooks.Watch(m.limits[i].base)
 		}
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })
+	}
+}
+
+func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	if m.skip != nil && m.skip(r) {
+		next.ServeHTTP(w, r)
+		return
+	}
+	p := requestCheck{middleware: m, r: r, from: m.inputs.resolveClientAddress(r), layer: newLayerContext(r, m)}
+	m.warnings.warnIfAddressSuspect(r, p.from)
+	m.warnings.warnIfPreflight(r)
+	p.checkAndRun(w, next)
+}
+
+// checkAndRun checks the request, and either writes a denial or runs the handler, after any delay from a leaky bucket.
+func (p *requestCheck) checkAndRun(w http.ResponseWriter, next http.Handler) {
+	ctx := p.r.Context()
+	defer p.releaseUnrenewedLeases()
+	d := p.check(ctx)
+	p.setHeaderFields(w.Header(), d)
+	if !d.Allowed {
+		p.writeDenial(w, d)
+		return
+	}
+	p.holdLeases(p.charges, func() {
+		if !sleepContext(ctx, p.delay) { // the request was cancelled; running it now would let callers skip the queue by hanging up
+			p.writeUnavailable(w)
+			return
+		}
+		p.runHandler(w, next)
+	})
+}
+
+// sleepContext waits for d, the delay from a leaky bucket. It returns false if ctx ends first.
+func sleepContext(ctx context.Context, d time.Duration) bool {
+	if d <= 0 {
+		return true
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }

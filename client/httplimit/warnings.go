@@ -7,8 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/stint-dev/stint/client"
-	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -40,51 +38,44 @@ var warningTexts = [...]string{
 		"wrap the limiter in your CORS layer, as in cors(limited(handler))",
 }
 
-// warnings logs each warning once.
-type warnings [len(warningTexts)]atomic.Bool
+// warnings logs each warning once. All middleware of one client shares the set of logged warnings.
+type warnings struct{ logged *atomic.Uint32 }
 
-// warningsFor returns the warnings that all middleware of one client shares.
-func warningsFor(c *client.Client) *warnings {
-	place := admit.Shared(c)
-	if place.Load() == nil {
-		place.CompareAndSwap(nil, new(warnings))
-	}
-	return place.Load().(*warnings)
-}
+func (w warnings) isLogged(kind warning) bool { return w.logged.Load()&(1<<kind) != 0 }
 
-func (w *warnings) warnOnce(r *http.Request, kind warning, attrs ...any) {
-	warned := w[kind].Load() || w[kind].Swap(true)
+func (w warnings) warnOnce(r *http.Request, kind warning, attrs ...any) {
+	warned := w.isLogged(kind) || w.logged.Or(1<<kind)&(1<<kind) != 0
 	if !warned {
 		slog.WarnContext(r.Context(), warningTexts[kind], attrs...)
 	}
 }
 
 // warnIfAddressSuspect warns if the client's address is likely to be wrong.
-func (w *warnings) warnIfAddressSuspect(r *http.Request, from clientAddress) {
+func (w warnings) warnIfAddressSuspect(r *http.Request, from clientAddress) {
 	if !from.addr.IsValid() {
 		w.warnOnce(r, noAddress)
 		return
 	}
-	if !w[proxyAddress].Load() && caller.IsInternal(from.addr) && (proxyHeadersOmitAddress(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
+	if !w.isLogged(proxyAddress) && caller.IsInternal(from.addr) && (proxyHeadersOmitAddress(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
 		w.warnOnce(r, proxyAddress, "address", from.addr)
 	}
-	if from.untrusted != "" && !w[chosenAddress].Load() {
+	if from.untrusted != "" && !w.isLogged(chosenAddress) {
 		w.warnOnce(r, chosenAddress, "header", from.untrusted, "peer", from.peer)
 	}
 }
 
 // warnIfProxyIsKey is called when a request without a key is counted under its peer's address. It warns if the
 // middleware's other keys show that the peer is a proxy.
-func (w *warnings) warnIfProxyIsKey(r *http.Request, from clientAddress, policyName string) {
-	if from.addr != from.peer && !w[proxyIsKey].Load() {
+func (w warnings) warnIfProxyIsKey(r *http.Request, from clientAddress, policyName string) {
+	if from.addr != from.peer && !w.isLogged(proxyIsKey) {
 		w.warnOnce(r, proxyIsKey, "policy", policyName)
 	}
 }
 
 // warnIfKeyIsAddress warns if an application's key function has returned a key that the server will treat as an
 // address or a network.
-func (w *warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
-	if w[keyIsAddress].Load() || !strings.ContainsAny(key, ".:") {
+func (w warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
+	if w.isLogged(keyIsAddress) || !strings.ContainsAny(key, ".:") {
 		return
 	}
 	if _, ok := policy.ParseNetwork([]byte(key)); ok {
@@ -93,7 +84,7 @@ func (w *warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
 }
 
 // warnIfPreflight warns if r has the shape of a browser's CORS preflight, which a CORS layer should have answered.
-func (w *warnings) warnIfPreflight(r *http.Request) {
+func (w warnings) warnIfPreflight(r *http.Request) {
 	if r.Method == http.MethodOptions && r.Header.Get("Origin") != "" && r.Header.Get("Access-Control-Request-Method") != "" {
 		w.warnOnce(r, preflightsCharged)
 	}

@@ -1,8 +1,45 @@
-// Package admit gives package httplimit access to the unexported method Client.admit, which checks a request's
-// limits. That method handles undecided limits as the server does: see docs/reference/failure-rule.md.
+// Package admit gives package httplimit access to unexported methods of client.Client. The chief one checks a
+// request's limits, and handles undecided limits as the server does: see docs/reference/failure-rule.md.
 package admit
 
-import "sync/atomic"
+import (
+	"context"
+	"sync/atomic"
+)
+
+// Hooks are one client's methods for middleware. Result is client.Result, which this package cannot import.
+type Hooks[Result any] struct {
+	// Check checks the limits of a request. all.Allowed says whether the request may run, even after an error. each is
+	// either nil, which comes with an error, or has a Result for every limit.
+	//
+	// If each and err are both set, err is an ErrUnknownPolicy, and the unknown limits have failed open. The other
+	// limits were checked as usual: their Results deny, hold leases, can be refunded and give the headers, and all
+	// combines only them.
+	Check func(ctx context.Context, limits []Limit) (all Result, each []Result, release func(), err error)
+
+	// HoldLease renews the lease in a Result of Check until release is called. policy has no tier.
+	HoldLease func(ctx context.Context, policy, key string, of *Result) (release func())
+
+	// Refund gives back units of a Result of Check, and logs its own failures. policy has no tier.
+	Refund func(ctx context.Context, policy, key string, units int64, of *Result)
+
+	// Watch makes the client learn a policy's failure mode in the background, and keep it current until Close. It does
+	// not block, and ignores a tier.
+	Watch func(policy string)
+
+	// Warned has a bit for each warning that any middleware of the client has logged.
+	Warned atomic.Uint32
+}
+
+// Holder holds the Hooks of the client that embeds it. It has no exported member, so the client's API gains none.
+type Holder[Result any] struct{ held Hooks[Result] }
+
+func (h *Holder[Result]) hooks() *Hooks[Result] { return &h.held }
+
+// HooksOf returns the Hooks of a client.
+func HooksOf[Result any](client interface{ hooks() *Hooks[Result] }) *Hooks[Result] {
+	return client.hooks()
+}
 
 // Limit describes a request's charge against one limit.
 type Limit struct {
@@ -12,7 +49,7 @@ type Limit struct {
 	Held        bool // the request already holds this limit's lease, and takes no second one
 	Fail        Fail // the same for all limits of a request
 
-	// Response is where Func stores the server's response. It is the same for all limits of a request, and may be nil.
+	// Response is where Check stores the server's response. It is the same for all limits of a request, and may be nil.
 	Response *Response
 
 	// Address is the client address. If it is blocked, the request is denied whatever its key. Address is empty if
@@ -21,7 +58,7 @@ type Limit struct {
 }
 
 // Fail is a middleware's own failure mode, which replaces the client's Mode. It says whether a request runs after
-// an outage, overload, full memory or an unknown policy. Func returns the error in either case. A known block or
+// an outage, overload, full memory or an unknown policy. Check returns the error in either case. A known block or
 // ban still denies, a decision by a server's failure mode stands, and no other error lets a request run.
 type Fail uint8
 
@@ -32,29 +69,6 @@ const (
 	FailClosed
 )
 
-// ReasonUnknownPolicy is the Reason of the allowed Result that Func returns for a limit whose policy is unknown.
+// ReasonUnknownPolicy is the Reason of the allowed Result that Check returns for a limit whose policy is unknown.
 // That limit was not checked, and has no numbers for the headers.
 const ReasonUnknownPolicy = "unknown"
-
-// Func holds the method expression (*client.Client).admit, and is set by package client. It is declared as any,
-// because naming its type would cause an import cycle.
-//
-// The method returns (all Result, each []Result, release func(), err error). all.Allowed says whether the request
-// may run, even after an error. each is either nil, which comes with an error, or has a Result for every limit.
-//
-// If each and err are both set, err is an ErrUnknownPolicy, and the unknown limits have failed open. The other
-// limits were checked as usual: their Results deny, hold leases, can be refunded and give the headers, and all
-// combines only them.
-var Func any
-
-// Hold holds the method expression (*client.Client).holdRequestLease, in the same way as Func.
-var Hold any
-
-// Watch makes a *client.Client learn a policy's failure mode in the background, and keep it current until Close.
-// A middleware without a Fail calls Watch for each of its policies when it is made. Watch does not block, and
-// ignores a tier. Package client sets this variable.
-var Watch func(client any, policy string)
-
-// Shared returns the storage for the state that all middleware of a *client.Client shares. Package client sets this
-// variable.
-var Shared func(client any) *atomic.Value

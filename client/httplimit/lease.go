@@ -1,0 +1,23 @@
+package httplimit
+
+import "slices"
+
+func (p *requestCheck) releaseUnrenewedLeases() {
+	if p.release != nil {
+		p.release()
+	}
+}
+
+// holdLeases keeps the charges' leases renewed until work returns or panics, and then releases them.
+func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
+	first := slices.IndexFunc(charges, func(t limitCharge) bool { return t.result.Lease != "" })
+	if first < 0 {
+		work()
+		return
+	}
+	t := &charges[first]
+	defer p.layer.endLease(t)
+	release := p.hooks.HoldLease(p.r.Context(), t.base, t.id, &t.result)
+	defer release()
+	p.holdLeases(charges[first+1:], work)
+}
