@@ -99,7 +99,7 @@ test: ## Run the tests without a build tag; Go alone; the first run after make b
 	@echo "All tests have passed."
 
 docs: ## Write the generated documents: the reference in docs/reference, shown output, and pictures
-	go test -tags integration ./cmd/stint ./server/admin ./server/gateway ./server/introspect ./engine -run Document -count 1 -update
+	go test -tags integration ./cmd/stint ./server/internal/admin ./server/internal/httpapi ./server/internal/handlers/introspect ./server/internal/redisapi ./engine -run Document -count 1 -update
 	go test -tags integration ./cmd/stint/e2e -run 'Documented(Night|Revisions)' -count 1 -update
 
 clean: ## Remove what the other targets made, but no state
@@ -208,7 +208,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 	for found in $$(grep -roE --include '*_test.go' '^func Fuzz[[:alnum:]_]+' . | sort | sed 's/func //'); do \
 	  package=$${found%/*} target=$${found#*:}; \
 	  echo "$$package $$target"; \
-	  flags=; if [ $$package = ./server/transport ] || [ $$target = FuzzBothPaths ]; then flags='-race -fuzzminimizetime 0s'; fi; \
+	  flags=; if [ $$package = ./server/internal/redisapi/transport ] || [ $$target = FuzzBothPaths ]; then flags='-race -fuzzminimizetime 0s'; fi; \
 	  run() { go test -vet=off $$flags -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $(TESTFLAGS) $$package >"$$log" 2>&1; }; \
 	  run || if grep -q 'context deadline exceeded' "$$log" && ! grep -q 'Failing input' "$$log"; then run; else false; fi \
 	    || { cat "$$log"; exit 1; }; \

@@ -23,8 +23,8 @@ const pgoFile = "cmd/stint/default.pgo"
 // pgoPaths are the hot paths that the profile must have samples in.
 var pgoPaths = slices.Concat(serialStages, []string{
 	module + "engine.(*Tx).Throttle",
-	module + "server/command.runLimit",
-	module + "server/ask.(*Asker).AskChecks",
+	module + "server/internal/command.runLimit",
+	module + "server/internal/dispatch.(*Asker).AskChecks",
 	module + "engine/data.", // sorted sets
 	module + "engine.(*Keyspace).Apply",
 	module + "cluster.(*Group).forwardToLeader",

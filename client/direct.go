@@ -18,7 +18,7 @@ import (
 )
 
 // directServer is the interface of the value that an embedded server's Direct method returns. See
-// server/internal/direct.
+// server/internal/redisapi/direct.
 type directServer interface {
 	// Exec runs a command and appends its RESP2 reply to dst. Any error other than ctx.Err() means that the command
 	// did not run.

@@ -179,7 +179,7 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 }
 
 // Changes returns a channel that is signaled when the leader or the membership may have changed. Signals coalesce,
-// and all callers get the same channel, so only one goroutine may read it. A server.Server reads it to publish
+// and all callers get the same channel, so only one goroutine may read it. A redisapi.Server reads it to publish
 // Sentinel events.
 func (g *Group) Changes() <-chan struct{} { return g.changes }
 

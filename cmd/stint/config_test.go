@@ -12,8 +12,8 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // parse fills and validates the options as run does, without starting anything.
@@ -56,10 +56,10 @@ func TestDefaultsAreThoseOfTheSpecification(t *testing.T) {
 		{"dir", c.Dir, "./stint-data"},
 		{"interval", c.Interval.String(), "1s"},
 		{"protected-mode", fmt.Sprint(!c.Unprotected), "true"},
-		{"max-memory", server.FormatSize(int64(c.MaxMemory)), "0"},
-		{"idle-timeout", server.FormatDuration(c.IdleTimeout), "0"},
-		{"max-output", server.FormatSize(int64(c.MaxOutput)), "64MiB"},
-		{"max-argument", server.FormatSize(int64(c.MaxArgument)), "4MiB"},
+		{"max-memory", input.FormatSize(int64(c.MaxMemory)), "0"},
+		{"idle-timeout", input.FormatDuration(c.IdleTimeout), "0"},
+		{"max-output", input.FormatSize(int64(c.MaxOutput)), "64MiB"},
+		{"max-argument", input.FormatSize(int64(c.MaxArgument)), "4MiB"},
 		{"requirepass", c.Password, ""},
 	} {
 		if x.got != x.want {

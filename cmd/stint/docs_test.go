@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"os/exec"
@@ -15,10 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/introspect"
 )
 
 var update = flag.Bool("update", false, "write the generated documents instead of comparing them")
@@ -42,7 +37,10 @@ func generate(t *testing.T, path string, parts map[string]string) {
 	want := regexp.MustCompile(`(?s)<!-- (\w+): written by make docs -->\n.*?<!-- end -->`).ReplaceAllStringFunc(doc, func(part string) string {
 		begin, _, _ := strings.Cut(part, "\n")
 		name := strings.Trim(strings.Fields(begin)[1], ":")
-		text := parts[name]
+		text, isOurs := parts[name]
+		if !isOurs { // another package writes it
+			return part
+		}
 		delete(parts, name)
 		return begin + "\n" + text + "<!-- end -->"
 	})
@@ -58,10 +56,10 @@ func generate(t *testing.T, path string, parts map[string]string) {
 	}
 }
 
-// TestConfigurationDocumentIsCurrent holds the tables in docs/reference/options.md to the
-// options of the server and the settings of CONFIG. With -update it writes them.
+// TestConfigurationDocumentIsCurrent holds the tables in docs/reference/options.md to the options of the server.
+// With -update it writes them.
 func TestConfigurationDocumentIsCurrent(t *testing.T) {
-	generate(t, "docs/reference/options.md", map[string]string{"options": optionTables(), "settings": settingsTable(t)})
+	generate(t, "docs/reference/options.md", map[string]string{"options": optionTables()})
 	for _, o := range newProgram(new(serveOptions)).Commands[0].Options {
 		if o.Tag.Get("help") == "" || o.Tag.Get("group") == "" || (o.Tag.Get("placeholder") == "" && !o.IsSwitch()) {
 			t.Errorf("--%s lacks a help, a group or a placeholder", o.Name)
@@ -88,46 +86,6 @@ func optionTables() string {
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", cell(o.Usage()), def, cell(o.Tag.Get("help")))
 	}
 	return b.String() + "\n"
-}
-
-// settings returns the settings of CONFIG, from a server that never listens.
-func settings(t *testing.T) []introspect.Param {
-	t.Helper()
-	ks, err := engine.New(engine.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := server.New(server.Config{Keyspace: ks, Log: slog.New(slog.DiscardHandler), Addrs: []string{"127.0.0.1:0"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s.Info().Config
-}
-
-// settingsTable has a row for each option that CONFIG SET can change, and names the rest.
-func settingsTable(t *testing.T) string {
-	var b strings.Builder
-	b.WriteString("\n| setting | option |\n| --- | --- |\n")
-	var fixed []string
-	for _, s := range settings(t) {
-		if s.Set != nil {
-			fmt.Fprintf(&b, "| `%s` | `--%s` |\n", s.Name, s.Flag)
-		} else {
-			fixed = append(fixed, "`"+s.Name+"`")
-		}
-	}
-	return b.String() + "\n`CONFIG GET` also shows " + strings.Join(fixed, ", ") + ".\n\n"
-}
-
-// TestSettingsNameOptionsThatExist fails when CONFIG sends a user to a flag
-// that is not there.
-func TestSettingsNameOptionsThatExist(t *testing.T) {
-	known := newProgram(new(serveOptions)).ConfigKeys()
-	for _, s := range settings(t) {
-		if s.Flag != "" && !known[s.Flag] {
-			t.Errorf("the setting %s is said to come from --%s", s.Name, s.Flag)
-		}
-	}
 }
 
 func TestExampleFileOfTheDocumentIsAccepted(t *testing.T) {

@@ -19,7 +19,7 @@ func TestTheEnginesInternalsStayInTheirFiles(t *testing.T) {
 		instead string
 	}{
 		{"engine", re(`\.[ABCW]\b|Params\{[ABC]:| W: `), codecs, "package view"},
-		{"server", re(`Limit\.[ABC]\b`), codecs, "package limitview"},
+		{"server", re(`Limit\.[ABC]\b`), codecs, "limit.UnitsOf or limit.PeriodOf"},
 		{"engine", re(`\.\(\*Overlay\)|\.overlay\b`), re(`^engine/tx[_.]`), "a method in tx_pending.go or tx_formatlevel.go"},
 		{"engine", re(`tx\.db [-+]=`), re(`^engine/tx_hiddendb.go`), "selectHiddenDB"},
 	}

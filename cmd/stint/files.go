@@ -2,10 +2,6 @@ package main
 
 import (
 	"fmt"
-
-	"github.com/stint-dev/stint/server/admin"
-	"github.com/stint-dev/stint/server/embedded"
-	"github.com/stint-dev/stint/server/gateway"
 )
 
 // reservedFiles is how many file descriptors the process needs besides listeners and --max-clients: about a dozen
@@ -30,22 +26,3 @@ func checkOpenFileLimit(fileLimit uint64, clients, listeners int) error {
 // extraFDsForEventLoops returns how many file descriptors the event loops need beyond reservedFiles, which already
 // covers two loops.
 func extraFDsForEventLoops(loops int) int { return 3 * max(loops-2, 0) }
-
-// nonClientSocketCount returns how many sockets the server needs besides those that --max-clients counts: one for
-// each listener, plus the connections of the HTTP, gRPC and admin ports.
-func nonClientSocketCount(c *embedded.Config) int {
-	n := len(c.Addrs)
-	if c.ClusterAddr != "" {
-		n++
-	}
-	if c.HTTPAddr != "" {
-		n += 1 + gateway.MaxConns
-	}
-	if c.GRPCAddr != "" {
-		n += 1 + gateway.MaxConns
-	}
-	if c.AdminAddr != "" {
-		n += 1 + admin.MaxConns
-	}
-	return n
-}

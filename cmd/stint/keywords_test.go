@@ -10,7 +10,7 @@ import (
 // TestEveryKeywordIsDescribed fails for an algorithm or a policy option that the admin UI or the documentation leaves
 // out. Neither can be derived from the tables, because each needs a sentence.
 func TestEveryKeywordIsDescribed(t *testing.T) {
-	const ui, doc = "server/page/assets/limits.js", "docs/reference/policies.md"
+	const ui, doc = "server/internal/admin/ui/assets/limits.js", "docs/reference/policies.md"
 	want := func(file, text string) {
 		if !strings.Contains(readRoot(t, file), text) {
 			t.Errorf("%s lacks %s: describe it beside the others", file, text)

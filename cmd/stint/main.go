@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/check"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/tools"
+	"github.com/stint-dev/stint/server/operate"
 )
 
 func main() {
@@ -25,7 +26,7 @@ func newProgram(serve *serveOptions) *cli.Program {
 	g := &cli.Program{
 		About: about, Examples: examples, ServeNotes: serveNotes, Version: versionLine(),
 		Groups:   commandGroups,
-		Callable: tools.Callable,
+		Callable: operate.IsCommand,
 		Ready:    func() error { return checkOpenFileLimit(openFileLimit(), 0, 0) },
 	}
 	server := cli.New("serve", "Run the server. This is what stint does without a command.", serve, func(p *cli.Process) (int, error) {

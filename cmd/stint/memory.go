@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/memcap"
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/input"
 )
 
 const (
@@ -122,7 +122,7 @@ func (b *memoryBudget) updateGoLimitAndWarn() {
 	chosen := !b.derive || limit != b.derivedMaxMemory
 	if limit != b.checkedMaxMemory && chosen && (limit == 0 || limit > b.maxMemoryCeiling()) {
 		b.log.Warn("--max-memory allows more than the memory cap holds, so the system may kill the server: lower it, leave it out, or raise the cap",
-			append(b.logAttrs(), "fits", server.FormatSize(b.maxMemoryCeiling()/mebibyte*mebibyte))...)
+			append(b.logAttrs(), "fits", input.FormatSize(b.maxMemoryCeiling()/mebibyte*mebibyte))...)
 	}
 	b.checkedMaxMemory = limit
 	switch {
@@ -136,8 +136,8 @@ func (b *memoryBudget) updateGoLimitAndWarn() {
 
 func (b *memoryBudget) logAttrs() []any {
 	return []any{
-		"max_memory", server.FormatSize(b.keys.MaxMemory()), "used_memory", b.keys.UsedMemory(),
-		"cap", server.FormatSize(b.cap.Bytes / mebibyte * mebibyte), "cap_from", b.cap.Source,
+		"max_memory", input.FormatSize(b.keys.MaxMemory()), "used_memory", b.keys.UsedMemory(),
+		"cap", input.FormatSize(b.cap.Bytes / mebibyte * mebibyte), "cap_from", b.cap.Source,
 	}
 }
 

@@ -77,7 +77,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	c.Logger, c.Standalone = log, &embedded.Standalone{
 		Version: buildVersion(), EventLoops: c.eventLoopCount(), LogFormat: c.LogFormat, LogLevel: p.level,
 		CheckClients: func(n int) error {
-			return checkOpenFileLimit(openFileLimit(), n, nonClientSocketCount(&c.Config)+extraFDsForEventLoops(c.eventLoopCount()))
+			return checkOpenFileLimit(openFileLimit(), n, c.NonClientSockets()+extraFDsForEventLoops(c.eventLoopCount()))
 		},
 		SecondLimiter: p.describeSplitBrain,
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 	"unicode/utf16"
 
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -42,7 +42,7 @@ func TestSpellingsInOptions(t *testing.T) {
 func TestSecretFileEncodings(t *testing.T) {
 	for _, end := range []string{"", "\n", "\r\nmore\r\n"} {
 		for _, text := range encodings("secrät" + end) {
-			if got, err := server.ReadSecret(file(t, "p", text), "password"); got != "secrät" || err != nil {
+			if got, err := input.ReadSecret(file(t, "p", text), "password"); got != "secrät" || err != nil {
 				t.Errorf("%q gives %q, %v", text, got, err)
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"runtime"
 
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 // version is set by the linker (-X main.version=…) to the output of package/version.sh, because releases are
@@ -13,7 +13,7 @@ import (
 var version string
 
 // buildVersion returns the version of this binary.
-func buildVersion() string { return cmp.Or(version, introspect.BuildVersion()) }
+func buildVersion() string { return cmp.Or(version, embedded.BuildVersion()) }
 
 // versionLine is what stint version shows.
 func versionLine() string {

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/input"
+	"github.com/stint-dev/stint/server/internal/admin"
+	"github.com/stint-dev/stint/server/internal/httpapi"
 )
 
 // tlsPrefix marks an address that is served over TLS.
@@ -35,12 +37,12 @@ func (c *Config) webPorts() []webPort {
 func (c *Config) isExposedAddr(addr string) bool {
 	bare, secure := strings.CutPrefix(addr, tlsPrefix)
 	host, _, err := net.SplitHostPort(bare)
-	return err == nil && !transport.IsUnix(addr) && !isLoopback(host) && (!secure || c.TLSCA == "")
+	return err == nil && !input.IsUnix(addr) && !isLoopback(host) && (!secure || c.TLSCA == "")
 }
 
 func (c *Config) checkAddrs() error {
 	for i, a := range c.Addrs {
-		if err := transport.CheckAddr(a); err != nil {
+		if err := input.CheckAddr(a); err != nil {
 			return optionErrorf("addr", "%v", err)
 		}
 		if slices.Contains(c.Addrs[:i], a) {
@@ -48,10 +50,10 @@ func (c *Config) checkAddrs() error {
 		}
 	}
 	for _, p := range c.webPorts() {
-		if transport.IsUnix(p.addr) {
+		if input.IsUnix(p.addr) {
 			return optionErrorf(p.flag, "%q is a unix socket, which only --addr takes: want host:port or tls:host:port", p.addr)
 		}
-		if err := transport.CheckAddr(p.addr); err != nil {
+		if err := input.CheckAddr(p.addr); err != nil {
 			return optionErrorf(p.flag, "%s", strings.Replace(err.Error(), "unix:/path", "tls:host:port", 1))
 		}
 	}
@@ -67,7 +69,7 @@ func checkPprofAddr(a string) error {
 	if a == "" {
 		return nil
 	}
-	if err := transport.CheckHostPort(a); err != nil {
+	if err := input.CheckHostPort(a); err != nil {
 		return err
 	}
 	if host, _, _ := net.SplitHostPort(a); !isLoopback(host) {
@@ -106,4 +108,23 @@ func listenError(err error, flag string) error {
 		advice = ": give --" + flag + " an address of this machine; 0.0.0.0 stands for all of them"
 	}
 	return fmt.Errorf("cannot listen on %s: %w%s", addr, cause, advice)
+}
+
+// NonClientSockets returns how many sockets the server needs besides those that MaxClients counts: one for
+// each listener, plus the connections of the HTTP, gRPC and admin ports.
+func (c *Config) NonClientSockets() int {
+	n := len(c.Addrs)
+	if c.ClusterAddr != "" {
+		n++
+	}
+	if c.HTTPAddr != "" {
+		n += 1 + httpapi.MaxConns
+	}
+	if c.GRPCAddr != "" {
+		n += 1 + httpapi.MaxConns
+	}
+	if c.AdminAddr != "" {
+		n += 1 + admin.MaxConns
+	}
+	return n
 }

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/stint-dev/stint/server/internal/audit"
-	"github.com/stint-dev/stint/server/internal/configdiff"
+	"github.com/stint-dev/stint/server/internal/access/audit"
+	"github.com/stint-dev/stint/server/internal/config/control"
+	"github.com/stint-dev/stint/server/internal/config/diff"
 	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -248,7 +248,7 @@ func kindsOf(all []revision.Kind) (kinds []Kind) {
 	return kinds
 }
 
-func differencesOf(changes []configdiff.Change) (all []Difference) {
+func differencesOf(changes []diff.Change) (all []Difference) {
 	for _, c := range changes {
 		all = append(all, Difference{Kind(c.Kind), c.Name, c.Action, c.Before, c.After, c.Consequence, c.Confirm})
 	}

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/input"
+	"github.com/stint-dev/stint/server/internal/network"
 )
 
 // logStartupBanner logs one line for the server, and one for each certificate and Redis listener.
@@ -18,11 +18,11 @@ func (s *Server) logStartupBanner() {
 	attrs := []any{
 		"version", s.process.Version, "pid", os.Getpid(), "durability", s.cfg.Durability,
 		"keys", s.countKeys(), "protected_mode", protected, "password", s.secrets.password != "",
-		"max_memory", server.FormatSize(s.ks.MaxMemory()), "max_clients", s.cfg.MaxClients,
+		"max_memory", input.FormatSize(s.ks.MaxMemory()), "max_clients", s.cfg.MaxClients,
 	}
 	switch s.cfg.Durability {
 	case DurabilityInterval:
-		attrs = append(attrs, "dir", s.cfg.Dir, "interval", server.FormatDuration(s.cfg.Interval), "journal", s.cfg.Journal)
+		attrs = append(attrs, "dir", s.cfg.Dir, "interval", input.FormatDuration(s.cfg.Interval), "journal", s.cfg.Journal)
 	case DurabilityStrict:
 		attrs = append(attrs, "dir", s.cfg.Dir)
 		if s.cfg.isClustered() {
@@ -43,10 +43,10 @@ func (s *Server) logStartupBanner() {
 		s.secrets.raft.logCertificate("the Raft certificate", s.log)
 	}
 	for _, a := range s.redis.Addrs() {
-		s.log.Info("listening", "addr", transport.FormatAddr(a))
+		s.log.Info("listening", "addr", network.FormatAddr(a))
 	}
 	if a := s.redis.ClusterAddr(); a != nil {
-		s.log.Info("listening for Redis Cluster clients", "cluster_addr", transport.FormatAddr(a))
+		s.log.Info("listening for Redis Cluster clients", "cluster_addr", network.FormatAddr(a))
 	}
 }
 

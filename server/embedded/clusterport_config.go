@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // checkClusterPort validates --cluster-addr and --cluster-advertise, which configure the port for Redis Cluster
@@ -18,10 +18,10 @@ func (c *Config) checkClusterPort() error {
 		return optionErrorf("cluster-advertise", "there is no port to advertise: give --cluster-addr too")
 	case c.ClusterAddr == "":
 		return nil
-	case transport.IsUnix(bare):
+	case input.IsUnix(bare):
 		return optionErrorf("cluster-addr", "%q is a unix socket, which Cluster clients cannot be redirected to: want host:port or tls:host:port", c.ClusterAddr)
 	}
-	if err := transport.CheckAddr(c.ClusterAddr); err != nil {
+	if err := input.CheckAddr(c.ClusterAddr); err != nil {
 		return optionErrorf("cluster-addr", "%s", strings.Replace(err.Error(), "unix:/path", "tls:host:port", 1))
 	}
 	if !strings.HasSuffix(bare, ":0") && (slices.Contains(c.Addrs, bare) || slices.Contains(c.Addrs, tlsPrefix+bare)) {
@@ -33,7 +33,7 @@ func (c *Config) checkClusterPort() error {
 	public, claimsTLS := strings.CutPrefix(c.ClusterAdvertise, tlsPrefix)
 	host, port, _ := net.SplitHostPort(public)
 	switch ip := net.ParseIP(host); {
-	case transport.CheckHostPort(public) != nil, len(host) > maxHost, strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == ',' || r == '@' }):
+	case input.CheckHostPort(public) != nil, len(host) > maxHost, strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == ',' || r == '@' }):
 		return optionErrorf("cluster-advertise", "%.300q is not an address: want one host:port, like stint-0.example.com:7390", c.ClusterAdvertise)
 	case host == "" || (ip != nil && ip.IsUnspecified()) || port == "0":
 		return optionErrorf("cluster-advertise", "clients cannot connect to %s: give the host and port at which they reach this node", public)

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/stint-dev/stint/server/internal/revision/control"
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/internal/config/control"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
 
 // readoptingDebugger makes DEBUG RESET pass the node's configuration files to the revision controller before it

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
 
 // startStrict starts a cluster of one, and returns when it decides.

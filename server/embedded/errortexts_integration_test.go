@@ -13,7 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/command"
 )
 
 // pinnedError is an entry of client/testdata/errors.json, which explains the fields.

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/stint-dev/stint/server/admin"
 	"github.com/stint-dev/stint/server/answer"
-	"github.com/stint-dev/stint/server/gateway"
-	"github.com/stint-dev/stint/server/gateway/envoy"
-	"github.com/stint-dev/stint/server/internal/probe"
-	"github.com/stint-dev/stint/server/internal/rls"
+	"github.com/stint-dev/stint/server/input"
+	"github.com/stint-dev/stint/server/internal/admin"
+	"github.com/stint-dev/stint/server/internal/envoy"
+	"github.com/stint-dev/stint/server/internal/envoy/rls"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
+	"github.com/stint-dev/stint/server/internal/httpapi"
 )
 
 // checkHTTP validates the HTTP and gRPC options.
@@ -18,7 +19,7 @@ func (c *Config) checkHTTP() error {
 	if _, err := answer.ParseFields(c.HTTPHeaders); err != nil {
 		return &optionError{"http-headers", err.Error()}
 	}
-	if _, err := gateway.ParseProxies(c.TrustedProxies); err != nil {
+	if _, err := input.ParseProxies(c.TrustedProxies); err != nil {
 		return &optionError{"trusted-proxies", err.Error()}
 	}
 	if c.HTTPPreviousTokenFile != "" && c.HTTPTokenFile == "" {
@@ -30,9 +31,9 @@ func (c *Config) checkHTTP() error {
 // startHTTPServers creates the handler for rate limit checks, and opens the configured HTTP, gRPC and admin ports.
 func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 	s.catalog.FollowUnless(s.rulesUnknownReason)
-	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServingReason, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
+	h := &httpapi.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServingReason, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
 	h.Fields = h.Asker.Fields
-	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies) // already validated by checkHTTP
+	h.Proxies, _ = input.ParseProxies(s.cfg.TrustedProxies) // already validated by checkHTTP
 	h.IsStranger = s.protectedModeFilter(s.cfg.HTTPAddr)
 	s.secrets.tokens.applyTo(h)
 	e := &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
@@ -41,13 +42,13 @@ func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 	s.info.DescribeRules = s.catalog.Describe
 	service := rls.Service{Call: e.Call, HasRules: e.HasRules, Wiring: &h.Asker.Wiring, Log: s.log}
 	if s.cfg.HTTPAddr != "" {
-		s.http, err = gateway.Serve(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log)
+		s.http, err = httpapi.Serve(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log)
 		if err != nil {
 			return listenError(err, "http-addr")
 		}
 	}
 	if s.cfg.GRPCAddr != "" {
-		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServingReason, Excluded: s.info.Asker.Excluded, Certificates: s.secrets.certs, MaxConns: gateway.MaxConns}
+		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServingReason, Excluded: s.info.Asker.Excluded, Certificates: s.secrets.certs, MaxConns: httpapi.MaxConns}
 		o.IsStranger = s.protectedModeFilter(s.cfg.GRPCAddr)
 		s.grpc, err = rls.Serve(ctx, s.cfg.GRPCAddr, o)
 		if err != nil {
@@ -72,7 +73,7 @@ func (s *Server) notServingReason() string {
 	if s.stopBegun.Load() {
 		return "the server is stopping"
 	}
-	return probe.NotServing(s.info)
+	return introspect.NotServing(s.info)
 }
 
 // Handler returns the routes of Config.HTTPAddr for the program's own HTTP server: /limit/, /check, /v1/,

@@ -12,7 +12,7 @@ import (
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 

@@ -4,9 +4,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/config/control"
+	"github.com/stint-dev/stint/server/internal/config/drift"
 	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/internal/revision/control"
-	"github.com/stint-dev/stint/server/internal/revision/drift"
 )
 
 // mismatchTracker tracks how this node's files differ from the configuration in force.

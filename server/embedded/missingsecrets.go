@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/internal/network/certs"
 )
 
 // skipMissingSecrets clears the options of secret files that do not exist, if Standalone.MissingSecret is set. It

@@ -24,7 +24,7 @@ type Network interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// withNetworkListener returns a context that makes network.Listen use Config.Network, if it is set.
+// withNetworkListener returns a context that makes network.ListenTCP use Config.Network, if it is set.
 func (c *Config) withNetworkListener(ctx context.Context) context.Context {
 	if c.Network == nil {
 		return ctx

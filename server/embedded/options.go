@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // option is a field of Config that has a flag.
@@ -56,12 +56,12 @@ func (o option) applyDefault() (err error) {
 		}
 	case *time.Duration:
 		if unset {
-			*p, err = server.ParseDuration(text)
+			*p, err = input.ParseDuration(text)
 		}
 	case *int, *int64:
 		if unset {
 			var n int64
-			n, err = server.ParseSize(text)
+			n, err = input.ParseSize(text)
 			v.SetInt(n)
 		}
 	default:

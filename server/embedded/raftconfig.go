@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Bounds of --election-timeout and --decision-timeout.
@@ -61,10 +61,10 @@ func (c *Config) checkRaft() error {
 		}
 		return optionErrorf("node-id", "%.80q is not a valid node ID: want 1 to 64 letters, digits, - or _", c.Raft.NodeID)
 	}
-	if err := transport.CheckHostPort(c.Raft.Addr); err != nil {
+	if err := input.CheckHostPort(c.Raft.Addr); err != nil {
 		return optionErrorf("raft-addr", "%v", err)
 	}
-	if err := transport.CheckHostPort(c.advertisedRaftAddr()); err != nil {
+	if err := input.CheckHostPort(c.advertisedRaftAddr()); err != nil {
 		return optionErrorf("raft-advertise", "%v", err)
 	}
 	host, port, _ := net.SplitHostPort(c.advertisedRaftAddr())
@@ -75,7 +75,7 @@ func (c *Config) checkRaft() error {
 		return optionErrorf("raft-advertise", "other nodes cannot connect to port 0: give a fixed port")
 	}
 	for _, a := range c.Raft.Join {
-		if err := transport.CheckHostPort(a); err != nil {
+		if err := input.CheckHostPort(a); err != nil {
 			return optionErrorf("join", "%v", err)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/server/health"
-	"github.com/stint-dev/stint/server/internal/certs"
 	"github.com/stint-dev/stint/server/internal/network"
+	"github.com/stint-dev/stint/server/internal/network/certs"
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 

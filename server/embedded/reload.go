@@ -8,7 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/access/audit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
 	"github.com/stint-dev/stint/server/rules"

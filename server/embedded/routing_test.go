@@ -15,7 +15,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/router"
+	"github.com/stint-dev/stint/server/internal/backend/router"
 )
 
 const frozenAt = int64(1_800_000_000 * time.Second)

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/input"
+	"github.com/stint-dev/stint/server/internal/access/acl"
+	"github.com/stint-dev/stint/server/internal/network/certs"
 	"github.com/stint-dev/stint/server/internal/watch"
-	"github.com/stint-dev/stint/server/transport"
 )
 
 // secrets holds the passwords, users, tokens and certificates loaded from the configured files.
@@ -20,8 +20,8 @@ type secrets struct {
 	password string // "": none
 	users    *acl.Users
 	tokens   httpTokens
-	certs    *transport.Certificates // nil: no TLS
-	raft     *raftTLS                // nil: no TLS
+	certs    *certs.Certificates // nil: no TLS
+	raft     *raftTLS            // nil: no TLS
 
 	upstreamPassword string      // "": none
 	upstreamTLS      *tls.Config // used for upstream addresses with the prefix tls:
@@ -69,7 +69,7 @@ func (c *Config) loadPassword() (string, error) {
 	if c.PasswordFile == "" {
 		return c.Password, nil
 	}
-	password, err := server.ReadSecret(c.PasswordFile, "password")
+	password, err := input.ReadSecret(c.PasswordFile, "password")
 	if err != nil {
 		return "", optionErrorf("requirepass-file", "%v", err)
 	}
@@ -112,7 +112,7 @@ func rejectPlaceholderSecret(a watch.Attempt, flag, path, secret string) error {
 // warnInvisibleChars warns if a secret contains invisible characters, because clients that send only the visible
 // part will be rejected.
 func warnInvisibleChars(what, secret string, log *slog.Logger) {
-	if cause := server.SecretWarning(secret); cause != "" {
+	if cause := input.SecretWarning(secret); cause != "" {
 		log.Warn(what + " " + cause + ": correct it, or clients must send exactly these bytes")
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/health"
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/internal/network/certs"
 )
 
 // file writes a file of the test and returns its path.
@@ -92,7 +92,7 @@ func TestCertificatesNearTheirEndAreWarnedOf(t *testing.T) {
 		{0, 2 * health.CertificateNotice, ""},
 	} {
 		var b bytes.Buffer
-		warnCertificateValidity(transport.CertificateInfo{NotBefore: now.Add(x.from), NotAfter: now.Add(x.until)}, now, slog.New(slog.NewTextHandler(&b, nil)))
+		warnCertificateValidity(certs.Info{NotBefore: now.Add(x.from), NotAfter: now.Add(x.until)}, now, slog.New(slog.NewTextHandler(&b, nil)))
 		if (b.Len() == 0) != (x.want == "") || !strings.Contains(b.String(), x.want) {
 			t.Errorf("from %v until %v: %q, want %q", x.from, x.until, b.String(), x.want)
 		}

@@ -14,14 +14,14 @@ import (
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/admin"
-	"github.com/stint-dev/stint/server/gateway"
-	"github.com/stint-dev/stint/server/internal/direct"
-	"github.com/stint-dev/stint/server/internal/pipe"
-	"github.com/stint-dev/stint/server/internal/rls"
-	"github.com/stint-dev/stint/server/internal/upstream"
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/internal/admin"
+	"github.com/stint-dev/stint/server/internal/backend/upstream"
+	"github.com/stint-dev/stint/server/internal/envoy/rls"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
+	"github.com/stint-dev/stint/server/internal/httpapi"
+	"github.com/stint-dev/stint/server/internal/network/pipe"
+	"github.com/stint-dev/stint/server/internal/redisapi"
+	"github.com/stint-dev/stint/server/internal/redisapi/direct"
 )
 
 // ErrClosed is returned by the methods of a Server that is stopping or has stopped.
@@ -47,11 +47,11 @@ type Server struct {
 	upstream *upstream.Store // nil unless this is a sidecar
 
 	// Each field in this group is nil if it is not configured, or if Start failed before creating it.
-	redis    *server.Server
+	redis    *redisapi.Server
 	info     *introspect.Server // the result of redis.Info()
 	pipes    *pipe.Listener
-	checks   *gateway.Handler
-	http     *gateway.Server
+	checks   *httpapi.Handler
+	http     *httpapi.Server
 	grpc     *rls.Server
 	admin    *admin.Server
 	profiles *admin.Server

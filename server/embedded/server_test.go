@@ -25,7 +25,6 @@ import (
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server/introspect"
 )
 
 func TestTheZeroConfigIsSafe(t *testing.T) {
@@ -39,7 +38,7 @@ func TestTheZeroConfigIsSafe(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
-	if info := do(t, r, "INFO", "server"); !strings.Contains(info, "stint_version:"+introspect.BuildVersion()+"\r\n") {
+	if info := do(t, r, "INFO", "server"); !strings.Contains(info, "stint_version:"+BuildVersion()+"\r\n") {
 		t.Errorf("stint status would not know it:\n%s", info)
 	}
 	if err := errors.Join(s.Backup(t.Context(), io.Discard), s.Err(), s.Shutdown(t.Context())); err != nil {

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/input"
+	"github.com/stint-dev/stint/server/internal/backend/upstream"
+	"github.com/stint-dev/stint/server/internal/network/certs"
+	"github.com/stint-dev/stint/server/internal/redisapi"
 	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/internal/watch"
-	"github.com/stint-dev/stint/server/transport"
 )
 
 // maxUpstreams bounds the number of upstream addresses, because all of them are dialed concurrently.
@@ -45,14 +45,14 @@ func (c *Config) checkUpstream() error {
 		}
 	}
 	for i, a := range u.Addrs {
-		if err := transport.CheckAddr(a); err != nil {
+		if err := input.CheckAddr(a); err != nil {
 			return optionErrorf("upstream", "%v", err)
 		}
 		if slices.Contains(u.Addrs[:i], a) {
 			return optionErrorf("upstream", "%q is given twice", a)
 		}
 	}
-	switch plain := slices.IndexFunc(u.Addrs, func(a string) bool { return !transport.IsTLS(a) && !transport.IsUnix(a) }); {
+	switch plain := slices.IndexFunc(u.Addrs, func(a string) bool { return !input.IsTLS(a) && !input.IsUnix(a) }); {
 	case len(u.Addrs) > maxUpstreams:
 		return optionErrorf("upstream", "%d addresses are too many: want at most %d", len(u.Addrs), maxUpstreams)
 	case (u.TLSCert == "") != (u.TLSKey == ""):
@@ -68,7 +68,7 @@ func (c *Config) loadUpstreamPassword() (string, error) {
 	if c.Upstream.PasswordFile == "" {
 		return "", nil
 	}
-	password, err := server.ReadSecret(c.Upstream.PasswordFile, "password")
+	password, err := input.ReadSecret(c.Upstream.PasswordFile, "password")
 	if err != nil {
 		return "", optionErrorf("upstream-password-file", "%v", err)
 	}
@@ -107,7 +107,7 @@ func (c *Config) ruleKindsFromUpstream() (kinds []revision.Kind) {
 }
 
 // openUpstream creates the upstream store, and changes conf to run the server as a sidecar.
-func (s *Server) openUpstream(conf *server.Config) {
+func (s *Server) openUpstream(conf *redisapi.Config) {
 	u := &s.cfg.Upstream
 	s.upstream = upstream.New(upstream.Options{
 		Addrs: u.Addrs, User: u.User, Password: s.secrets.upstreamPassword, TLS: s.secrets.upstreamTLS,

@@ -13,13 +13,12 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/admin"
 	"github.com/stint-dev/stint/server/answer"
-	"github.com/stint-dev/stint/server/internal/direct"
-	"github.com/stint-dev/stint/server/internal/pipe"
+	"github.com/stint-dev/stint/server/internal/admin"
+	"github.com/stint-dev/stint/server/internal/network/pipe"
+	"github.com/stint-dev/stint/server/internal/redisapi"
+	"github.com/stint-dev/stint/server/internal/redisapi/direct"
 	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/introspect"
 )
 
 // Start loads the state, opens the ports and returns the running server. After an error nothing is left open. ctx
@@ -40,7 +39,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.Standalone != nil {
 		s.process = *cfg.Standalone
 	}
-	s.process.Version = cmp.Or(s.process.Version, introspect.BuildVersion())
+	s.process.Version = cmp.Or(s.process.Version, BuildVersion())
 	if err := s.open(cfg.withNetworkListener(ctx)); err != nil {
 		s.stop(context.Background(), err)
 		return nil, s.err
@@ -103,7 +102,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if s.process.Loaded != nil {
 		s.process.Loaded(s.ks)
 	}
-	s.redis, err = server.New(conf)
+	s.redis, err = redisapi.New(conf)
 	if err != nil {
 		return err
 	}
@@ -135,9 +134,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 }
 
 // serverConfig returns the Redis server's configuration without persistence, which loadState adds.
-func (s *Server) serverConfig() server.Config {
+func (s *Server) serverConfig() redisapi.Config {
 	c := &s.cfg
-	conf := server.Config{
+	conf := redisapi.Config{
 		Keyspace:      s.ks,
 		Backup:        s.newBackupFunc(os.TempDir()),
 		Addrs:         c.Addrs,
@@ -179,7 +178,7 @@ func (s *Server) serverConfig() server.Config {
 }
 
 // loadState fills the keyspace from the data directory, and sets up persistence in conf.
-func (s *Server) loadState(ctx context.Context, conf *server.Config) (err error) {
+func (s *Server) loadState(ctx context.Context, conf *redisapi.Config) (err error) {
 	if s.cfg.isSidecar() {
 		s.openUpstream(conf)
 		return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/client/httplimit"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/syncbarrier"
+	"github.com/stint-dev/stint/server/internal/command"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 	"github.com/stint-dev/stint/server/operate"
 )
 
@@ -39,7 +39,7 @@ func startOnSlowDisk(t *testing.T, sim *testnet.Network, c Config) (*Server, *sl
 	c.Dir, c.HTTPAddr = t.TempDir(), "127.0.0.1:0"
 	s, disk := startUpstream(t, sim, withRules(t, c)), new(slowDisk)
 	wantReplies(t, s, "POLICY SET api calendar-window 1000 month HISTORY 3;POLICY SET login 1 1/d FAIL open", "OK OK")
-	*s.info.Barrier = *syncbarrier.New(command.NewTable(), disk, s.info.Failed) // the server's commands are already wrapped
+	*s.info.Barrier = *introspect.NewSyncBarrier(command.NewTable(), disk, s.info.Failed) // the server's commands are already wrapped
 	return s, disk
 }
 

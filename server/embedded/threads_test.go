@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/redisapi/session"
 	"github.com/stint-dev/stint/server/resp"
-	"github.com/stint-dev/stint/server/session"
 )
 
 // threadLoad is what each session of BenchmarkThreads sends.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/internal/network/certs"
 	"github.com/stint-dev/stint/server/internal/watch"
-	"github.com/stint-dev/stint/server/transport"
 )
 
 // checkTLS validates the TLS options: a tls: address requires a certificate and a key, and TLS files require a tls:
@@ -52,11 +52,11 @@ func (c *Config) checkTLS() error {
 }
 
 // loadCertificates reads the TLS files. It returns nil if no address uses TLS.
-func (c *Config) loadCertificates() (*transport.Certificates, error) {
+func (c *Config) loadCertificates() (*certs.Certificates, error) {
 	if c.TLSCert == "" {
 		return nil, nil
 	}
-	certs, err := transport.LoadCertificates(transport.CertificateFiles{Cert: c.TLSCert, Key: c.TLSKey, CA: c.TLSCA})
+	certs, err := certs.Load(certs.Files{Cert: c.TLSCert, Key: c.TLSKey, CA: c.TLSCA})
 	if err != nil {
 		return nil, certificateError(err)
 	}
@@ -65,14 +65,14 @@ func (c *Config) loadCertificates() (*transport.Certificates, error) {
 
 // certificateError converts an error about a TLS file into an optionError that names the file's flag.
 func certificateError(err error) error {
-	if file, ok := errors.AsType[*transport.CertificateError](err); ok {
+	if file, ok := errors.AsType[*certs.Error](err); ok {
 		return &optionError{"tls-" + file.File, file.Error()}
 	}
 	return err
 }
 
 // logCertificate logs the certificate that clients see from now on.
-func logCertificate(msg string, i transport.CertificateInfo, log *slog.Logger) {
+func logCertificate(msg string, i certs.Info, log *slog.Logger) {
 	clients := "need no certificate"
 	if i.ClientCAs > 0 {
 		clients = "must show a certificate"
@@ -81,7 +81,7 @@ func logCertificate(msg string, i transport.CertificateInfo, log *slog.Logger) {
 }
 
 // warnCertificateValidity warns if the certificate is not valid yet, has expired or expires soon.
-func warnCertificateValidity(i transport.CertificateInfo, now time.Time, log *slog.Logger) {
+func warnCertificateValidity(i certs.Info, now time.Time, log *slog.Logger) {
 	switch left := i.NotAfter.Sub(now); {
 	case now.Before(i.NotBefore):
 		log.Warn("the TLS certificate is not valid yet: clients will reject it until valid_from, unless this machine's clock is wrong", "valid_from", formatUTC(i.NotBefore))

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/gateway"
-	"github.com/stint-dev/stint/server/internal/credential"
+	"github.com/stint-dev/stint/server/input"
+	"github.com/stint-dev/stint/server/internal/access/acl"
+	"github.com/stint-dev/stint/server/internal/httpapi"
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
@@ -31,7 +31,7 @@ func readToken(flag, path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	token, err := server.ReadSecret(path, "token")
+	token, err := input.ReadSecret(path, "token")
 	if err != nil {
 		return "", optionErrorf(flag, "%v", err)
 	}
@@ -43,8 +43,8 @@ func readToken(flag, path string) (string, error) {
 }
 
 // applyTo replaces the tokens that h accepts. The gRPC port uses the same tokens.
-func (t httpTokens) applyTo(h *gateway.Handler) {
-	(*credential.Set)(&h.Token).Replace([]byte(t.current), []byte(t.previous))
+func (t httpTokens) applyTo(h *httpapi.Handler) {
+	(*acl.Secrets)(&h.Token).Replace([]byte(t.current), []byte(t.previous))
 }
 
 func (t httpTokens) warnInvisibleChars(log *slog.Logger) {

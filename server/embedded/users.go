@@ -5,9 +5,9 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/access/acl"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 	"github.com/stint-dev/stint/server/internal/watch"
-	"github.com/stint-dev/stint/server/introspect"
 )
 
 // loadUsers returns the users of the ACL file, or only the default user if there is no file. A node without a file

@@ -137,7 +137,7 @@ func TestUsersAreLimitedOnEveryRoute(t *testing.T) {
 	root := fillKeys(t, s)
 	// The routes come from the source, so that a new one cannot be missed.
 	var routes []string
-	for _, file := range []string{"../page/page.go", "../admin/handler.go"} {
+	for _, file := range []string{"../internal/admin/ui/page.go", "../internal/admin/handler.go"} {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

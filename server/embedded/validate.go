@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/internal/discovery"
+	"github.com/stint-dev/stint/server/input"
+	"github.com/stint-dev/stint/server/internal/handlers/discovery"
+	"github.com/stint-dev/stint/server/internal/redisapi"
 )
 
 // Bounds of the options.
@@ -91,16 +92,16 @@ func normalizeEnumOption[T ~string](flag string, value *T, allowed ...string) er
 }
 
 func (c *Config) checkRanges() error {
-	size := server.FormatSize
+	size := input.FormatSize
 	switch {
-	case c.MaxClients > server.MaxMaxClients:
-		return optionErrorf("max-clients", "%d is out of range: want 1 to %d", c.MaxClients, server.MaxMaxClients)
+	case c.MaxClients > redisapi.MaxMaxClients:
+		return optionErrorf("max-clients", "%d is out of range: want 1 to %d", c.MaxClients, redisapi.MaxMaxClients)
 	case c.MaxArgument < minMaxArgument || c.MaxArgument > maxMaxArgument:
 		return optionErrorf("max-argument", "%s is out of range: want %s to %s", size(int64(c.MaxArgument)), size(minMaxArgument), size(maxMaxArgument))
 	case c.MaxOutput < minMaxOutput:
 		return optionErrorf("max-output", "%s is too small: want at least %s", size(int64(c.MaxOutput)), size(minMaxOutput))
-	case c.MaxMemory != 0 && c.MaxMemory < server.MinMaxMemory:
-		return optionErrorf("max-memory", "%s is too small: want at least %s, or 0 for no limit", size(c.MaxMemory), size(server.MinMaxMemory))
+	case c.MaxMemory != 0 && c.MaxMemory < redisapi.MinMaxMemory:
+		return optionErrorf("max-memory", "%s is too small: want at least %s, or 0 for no limit", size(c.MaxMemory), size(redisapi.MinMaxMemory))
 	case c.Password != "" && c.PasswordFile != "":
 		return optionErrorf("requirepass-file", "a password is given by --requirepass too: give one of them")
 	case c.Dir == "" && c.isClustered():
@@ -113,8 +114,8 @@ func (c *Config) checkRanges() error {
 		return optionErrorf("raft-log", "there is no Raft log with --durability %s", c.Durability)
 	case c.Raft.StaleDenials && c.Durability != DurabilityStrict:
 		return optionErrorf("stale-denials", "this option needs a cluster or --durability strict; this server has --durability %s, so no denial waits for a commit", c.Durability)
-	case *c.SlowlogMaxLen > server.MaxSlowLog:
-		return optionErrorf("slowlog-max-len", "%d is out of range: want 0 to %d", *c.SlowlogMaxLen, server.MaxSlowLog)
+	case *c.SlowlogMaxLen > redisapi.MaxSlowLog:
+		return optionErrorf("slowlog-max-len", "%d is out of range: want 0 to %d", *c.SlowlogMaxLen, redisapi.MaxSlowLog)
 	case *c.LatencyThreshold != 0 && *c.LatencyThreshold < time.Millisecond:
 		return optionErrorf("latency-threshold", "%v is too short: want at least 1ms, or 0 to disable it", *c.LatencyThreshold)
 	case c.DebugClock != nil && *c.DebugClock > maxClock:
@@ -124,7 +125,7 @@ func (c *Config) checkRanges() error {
 }
 
 func checkDurationRange(flag string, d, lo, hi time.Duration) error {
-	if text := server.FormatDuration; d < lo || d > hi {
+	if text := input.FormatDuration; d < lo || d > hi {
 		return optionErrorf(flag, "%s is out of range: want %s to %s", text(d), text(lo), text(hi))
 	}
 	return nil

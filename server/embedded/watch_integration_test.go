@@ -11,7 +11,7 @@ import (
 
 	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
-	"github.com/stint-dev/stint/server/internal/revision/drift"
+	"github.com/stint-dev/stint/server/internal/config/drift"
 )
 
 func TestWatchOutlastsALostQuorum(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/command"
 	"github.com/stint-dev/stint/server/rules"
 )
 

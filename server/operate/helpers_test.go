@@ -8,9 +8,9 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/introspect"
-	"github.com/stint-dev/stint/server/local"
+	"github.com/stint-dev/stint/server/internal/backend/local"
+	"github.com/stint-dev/stint/server/internal/command"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 	"github.com/stint-dev/stint/server/resp"
 )
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -142,7 +141,7 @@ func (s limitSpec) windowNs() int64 {
 	if s.isBucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.formatInline()), &p) != nil {
 		return 0
 	}
-	return limitview.Period(p.Limit)
+	return limit.PeriodOf(p.Limit)
 }
 
 // withScaledRate returns s with a bucket's refill rate reduced to the SCALE percentage. A percent of 0 means

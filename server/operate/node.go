@@ -8,10 +8,9 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/internal/handlers/introspect"
+	"github.com/stint-dev/stint/server/internal/redisapi/session"
 	"github.com/stint-dev/stint/server/resp"
-	"github.com/stint-dev/stint/server/session"
 )
 
 // Node implements Server by calling the server in this process, for callers that do not use the Redis protocol.
@@ -28,7 +27,7 @@ func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error
 	if err := ctx.Err(); err != nil {
 		return nil, err // stop a search that was canceled
 	}
-	s := session.New(n.Server, session.Info{Addr: n.Addr, Via: "admin-ui", Name: command.OperatorName})
+	s := session.New(n.Server, session.Info{Addr: n.Addr, Via: "admin-ui", Name: ClientName})
 	defer s.Closed()
 	skip := 0
 	if n.User != "" || !s.Authenticated() {

@@ -13,8 +13,12 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/command"
 	"github.com/stint-dev/stint/server/resp"
 )
+
+// ClientName is the name that a connection of a Server must have. It keeps what an operator types out of the logs.
+const ClientName = command.OperatorName
 
 // Server runs commands in order, as the pipeline of a client would, and returns a reply for each.
 type Server interface {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
 // ErrNoPolicy is returned for a key that belongs to no policy, and therefore cannot have overrides.
@@ -271,7 +270,7 @@ func (k *keyInspector) addLimitLintWarning() {
 	if policy.ParseInline([]byte(k.spec.formatInline()), &p) != nil {
 		return
 	}
-	if text := policylint.Warning(&p, k.TimeMs*1_000_000); text != "" {
+	if text := policy.LimitWarning(&p, k.TimeMs*1_000_000); text != "" {
 		k.warn("The key's limit may not work as intended: %s.", text)
 	}
 }

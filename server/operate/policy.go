@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -39,17 +38,17 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 	if replies[0].Kind != '-' {
 		now = parseTimeMs(replies[0]) * int64(time.Millisecond)
 	}
-	warnings = policylint.Warnings(&next, now)
+	warnings = policy.Warnings(&next, now)
 	if replaced == nil {
 		return reply, warnings, nil
 	}
-	if dropped := policylint.DroppedTiers(&old, &next); dropped != "" {
+	if dropped := policy.DroppedTiers(&old, &next); dropped != "" {
 		warnings = append(warnings, fmt.Sprintf("policy %s no longer has these tiers, whose callers now get the policy's own limit: %s. Previous definition: %s", name, dropped, was))
 	}
-	if dropped := policylint.DroppedOptions(&old, &next, args); dropped != "" {
+	if dropped := policy.DroppedOptions(&old, &next, args); dropped != "" {
 		warnings = append(warnings, fmt.Sprintf("policy %s no longer has %s, because POLICY SET removes any option that is not repeated. Previous definition: %s", name, dropped, was))
 	}
-	if effect := policylint.EffectOnGrants(&old, &next); effect != "" {
+	if effect := policy.EffectOnGrants(&old, &next); effect != "" {
 		if which := formatGrantCount(ctx, s, name); which != "" {
 			warnings = append(warnings, fmt.Sprintf("the grants of policy %s (%s) %s. Previous definition: %s", name, which, effect, was))
 		}

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/health"
-	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // policyEdit is one revision's change to a policy.
@@ -132,7 +132,7 @@ func (k *keyInspector) proposeRollback(edit policyEdit, current int64) Action {
 func (k *keyInspector) stateAfterRollback(old *policy.Policy) predictedState {
 	p := k.currentState()
 	p.policyLimit.algorithm = old.Algorithm()
-	p.policyLimit.first = strconv.FormatInt(limitview.Units(old.Limit), 10)
+	p.policyLimit.first = strconv.FormatInt(limit.UnitsOf(old.Limit), 10)
 	p.policyLimit.second = policy.Pace(old.Kind, old.Limit)
 	p.scale = int64(old.Scale) % 100
 	p.banned = k.override.number("banned_ms") > 0 && old.Ban.After > 0

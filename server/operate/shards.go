@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/server/health"
-	"github.com/stint-dev/stint/server/internal/router"
+	"github.com/stint-dev/stint/server/internal/backend/router"
 	"github.com/stint-dev/stint/server/resp"
 )
 

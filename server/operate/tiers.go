@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/health"
-	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -55,10 +55,10 @@ func tierArgsOf(described fields) string {
 
 // listTiers returns the policy's own limit, and then its tiers.
 func listTiers(p *policy.Policy) []tier {
-	all := []tier{{first: strconv.FormatInt(limitview.Units(p.Limit), 10), second: policy.Pace(p.Kind, p.Limit)}}
+	all := []tier{{first: strconv.FormatInt(limit.UnitsOf(p.Limit), 10), second: policy.Pace(p.Kind, p.Limit)}}
 	for _, t := range p.Tiers.All() {
 		l := p.LimitOf(t)
-		all = append(all, tier{name: t.Name, first: strconv.FormatInt(limitview.Units(l), 10), second: policy.Pace(p.Kind, l), cap: t.Cap})
+		all = append(all, tier{name: t.Name, first: strconv.FormatInt(limit.UnitsOf(l), 10), second: policy.Pace(p.Kind, l), cap: t.Cap})
 	}
 	return all
 }

@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
 // Limits bounds the size of one command. All fields must be at least 1.
@@ -48,32 +47,32 @@ const (
 // ProtocolError describes invalid client input. It uses Redis's message where Redis has one.
 type ProtocolError struct {
 	reason string
-	cause  disconnect.Cause
+	cause  DisconnectCause
 }
 
 // Cause classifies the error. Unlike Redis's messages, it distinguishes an exceeded limit from malformed input.
-func (e *ProtocolError) Cause() disconnect.Cause { return e.cause }
+func (e *ProtocolError) Cause() DisconnectCause { return e.cause }
 
 // Error returns one line without line breaks, to be sent after "ERR ".
 func (e *ProtocolError) Error() string { return "Protocol error: " + e.reason }
 
 // These errors have fixed messages, so they are shared, and rejecting input does not allocate.
 var (
-	errMultibulk = &ProtocolError{"invalid multibulk length", disconnect.Protocol}
-	errBulk      = &ProtocolError{"invalid bulk length", disconnect.Protocol}
-	errArgs      = &ProtocolError{"invalid multibulk length", disconnect.ArgumentCount}
-	errArg       = &ProtocolError{"invalid bulk length", disconnect.Argument}
-	errNoCRLF    = &ProtocolError{"bulk string does not end with CRLF at its declared length", disconnect.Protocol}
-	errInline    = &ProtocolError{"too big inline request", disconnect.Inline}
-	errArgsAuth  = &ProtocolError{"unauthenticated multibulk length", disconnect.Unauthenticated}
-	errArgAuth   = &ProtocolError{"unauthenticated bulk length", disconnect.Unauthenticated}
-	errDollar    = &ProtocolError{"expected '*' or a command's name, got '$'", disconnect.Protocol}
-	errQuotes    = &ProtocolError{"unbalanced quotes in request", disconnect.Protocol}
+	errMultibulk = &ProtocolError{"invalid multibulk length", CauseProtocol}
+	errBulk      = &ProtocolError{"invalid bulk length", CauseProtocol}
+	errArgs      = &ProtocolError{"invalid multibulk length", CauseArgumentCount}
+	errArg       = &ProtocolError{"invalid bulk length", CauseArgument}
+	errNoCRLF    = &ProtocolError{"bulk string does not end with CRLF at its declared length", CauseProtocol}
+	errInline    = &ProtocolError{"too big inline request", CauseInline}
+	errArgsAuth  = &ProtocolError{"unauthenticated multibulk length", CauseUnauthenticated}
+	errArgAuth   = &ProtocolError{"unauthenticated bulk length", CauseUnauthenticated}
+	errDollar    = &ProtocolError{"expected '*' or a command's name, got '$'", CauseProtocol}
+	errQuotes    = &ProtocolError{"unbalanced quotes in request", CauseProtocol}
 )
 
 // ErrTLS means that a client has started with a TLS handshake. The transport also reports this to the operator,
 // because the error that the client sees is unhelpful.
-var ErrTLS = &ProtocolError{"this is a TLS handshake, and the port speaks the Redis protocol without TLS", disconnect.TLSOnPlainPort}
+var ErrTLS = &ProtocolError{"this is a TLS handshake, and the port speaks the Redis protocol without TLS", CauseTLSOnPlainPort}
 
 // tlsHandshake is the first byte of a TLS connection. No command begins with it.
 const tlsHandshake = 0x16
@@ -126,7 +125,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 				return 0, More, nil
 			}
 			if b[g.pos] != '$' {
-				return 0, Bad, &ProtocolError{"expected '$', got " + policy.Quote(b[g.pos:g.pos+1]), disconnect.Protocol}
+				return 0, Bad, &ProtocolError{"expected '$', got " + policy.Quote(b[g.pos:g.pos+1]), CauseProtocol}
 			}
 			size, end, v := parseLength(b, g.pos+1, maxArg)
 			switch {
@@ -322,5 +321,5 @@ func parseLength(b []byte, i, max int) (n, end int, v Verdict) {
 }
 
 func commandTooLongError(l *Limits) *ProtocolError {
-	return &ProtocolError{"command exceeds the size limit of " + strconv.Itoa(l.MaxCommand) + " bytes", disconnect.Command}
+	return &ProtocolError{"command exceeds the size limit of " + strconv.Itoa(l.MaxCommand) + " bytes", CauseCommand}
 }

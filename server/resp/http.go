@@ -3,13 +3,11 @@ package resp
 import (
 	"bytes"
 	"strconv"
-
-	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
 // ErrHTTP means that a client sent an HTTP request: a user with a browser or curl, a health check, or a cross-site
 // request from a web page.
-var ErrHTTP = &ProtocolError{"this is an HTTP request, and the port speaks the Redis protocol", disconnect.HTTP}
+var ErrHTTP = &ProtocolError{"this is an HTTP request, and the port speaks the Redis protocol", CauseHTTP}
 
 // httpText is the body of the response to an HTTP request.
 const httpText = "This port speaks the Redis protocol, not HTTP: use redis-cli, a Redis client or `stint call`. " +

@@ -1,15 +1,11 @@
 package rules
 
-import (
-	"strconv"
-
-	"github.com/stint-dev/stint/server/internal/rulestats"
-)
+import "strconv"
 
 // maxSeries is the number of rules that get their own stats counters. Any further rules share one set.
 const maxSeries = maxRules
 
-type countersByLabels map[rulestats.Labels]*rulestats.Counters
+type countersByLabels map[CounterLabels]*Counters
 
 // Count counts a request that matches the rule. o may be nil.
 func (o *Origin) Count() {
@@ -22,7 +18,7 @@ func (o *Origin) Count() {
 }
 
 // CountDecision counts a decision of the rule. o may be nil.
-func (o *Origin) CountDecision(result rulestats.Result) {
+func (o *Origin) CountDecision(result Result) {
 	if o == nil {
 		return
 	}
@@ -35,11 +31,11 @@ func (o *Origin) CountDecision(result rulestats.Result) {
 // labels. It returns the new map.
 func (old countersByLabels) reassignAfterReload(all []*Origin) countersByLabels {
 	now := countersByLabels{}
-	seen := map[rulestats.Labels]int{}
+	seen := map[CounterLabels]int{}
 	for i, o := range all {
-		l := rulestats.Labels{Name: o.Name, Match: o.Match}
+		l := CounterLabels{Name: o.Name, Match: o.Match}
 		if i >= maxSeries {
-			l = rulestats.Labels{Name: "(other)"}
+			l = CounterLabels{Name: "(other)"}
 		} else {
 			seen[l]++
 			if seen[l] > 1 {
@@ -49,7 +45,7 @@ func (old countersByLabels) reassignAfterReload(all []*Origin) countersByLabels 
 		if now[l] == nil {
 			now[l] = old[l]
 			if now[l] == nil {
-				now[l] = &rulestats.Counters{Labels: l}
+				now[l] = &Counters{CounterLabels: l}
 			}
 		}
 		o.counters.Store(now[l])

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
 // Defect is a mistake that is an error in a new rule or policy, such as a path that can never match. What is
@@ -117,5 +116,5 @@ func (d *Defect) isRateOf(set *policy.Set) bool {
 		return false
 	}
 	old := set.Get([]byte(d.policy))
-	return old != nil && policylint.HasRate(&old.Policy, d.rate)
+	return old != nil && policy.HasRate(&old.Policy, d.rate)
 }

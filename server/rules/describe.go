@@ -9,14 +9,13 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/rulekey"
-	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
 // Describe lists the active rules with their stats counters. HTTP rules come first, in file order, followed by
 // Envoy limits, sorted by domain. Envoy limits beyond the first 1,000 are combined into one entry.
-func (c *Catalog) Describe() []rulestats.Rule {
+func (c *Catalog) Describe() []RuleStats {
 	s := c.currentRules()
-	var requests, limits []rulestats.Rule
+	var requests, limits []RuleStats
 	for i := range s.requests {
 		requests = append(requests, s.requests[i].describe())
 	}
@@ -26,8 +25,8 @@ func (c *Catalog) Describe() []rulestats.Rule {
 	return append(requests, limits...)
 }
 
-func (r *Request) describe() rulestats.Rule {
-	rule := rulestats.Rule{
+func (r *Request) describe() RuleStats {
+	rule := RuleStats{
 		Counters:      r.Origin.counters.Load(),
 		Kind:          revision.Rules,
 		HasExclusions: len(r.Selector.Except) > 0,
@@ -72,17 +71,17 @@ func joinParts(parts []Part) string {
 	return strings.Join(texts, ", ")
 }
 
-func describeLimit(spec, keyPrefix string) rulestats.Limit {
+func describeLimit(spec, keyPrefix string) LimitStats {
 	text := "policy " + spec
 	if policy.IsInline([]byte(spec)) {
 		text = strings.ReplaceAll(spec, ":", " ")
 	}
-	return rulestats.Limit{Text: text, Spec: spec, KeyPrefix: keyPrefix}
+	return LimitStats{Text: text, Spec: spec, KeyPrefix: keyPrefix}
 }
 
 // appendDescriptions appends a description of each limit, in file order. Limits beyond maxSeries share their stats
 // counters, and get one combined entry.
-func (e *Envoy) appendDescriptions(to []rulestats.Rule, list *descriptorList, above limitPath) []rulestats.Rule {
+func (e *Envoy) appendDescriptions(to []RuleStats, list *descriptorList, above limitPath) []RuleStats {
 	if list == nil {
 		return to
 	}
@@ -93,7 +92,7 @@ func (e *Envoy) appendDescriptions(to []rulestats.Rule, list *descriptorList, ab
 			return to
 		case d.limit == nil:
 		case len(to) == maxSeries:
-			to = append(to, rulestats.Rule{Counters: d.origin.counters.Load(), Kind: revision.EnvoyRules})
+			to = append(to, RuleStats{Counters: d.origin.counters.Load(), Kind: revision.EnvoyRules})
 		default:
 			to = append(to, at.describe(d.limit, e.hashedOn(at.path)))
 		}
@@ -102,7 +101,7 @@ func (e *Envoy) appendDescriptions(to []rulestats.Rule, list *descriptorList, ab
 	return to
 }
 
-func (p limitPath) describe(l *EnvoyLimit, hashed rulekey.EntrySet) rulestats.Rule {
+func (p limitPath) describe(l *EnvoyLimit, hashed rulekey.EntrySet) RuleStats {
 	var keys, hashedKeys, plainKeys []string
 	for i, d := range p.path {
 		if !d.countsEachValue() {
@@ -117,17 +116,17 @@ func (p limitPath) describe(l *EnvoyLimit, hashed rulekey.EntrySet) rulestats.Ru
 	}
 	limit := describeLimit(string(l.Policy), p.keyPrefix(l, hashed))
 	if l.Unlimited {
-		limit = rulestats.Limit{Text: "unlimited"}
+		limit = LimitStats{Text: "unlimited"}
 	} else if l.Blocked {
 		limit.Text = "fixed-window 0 " + string(rulekey.Period(l.Policy))
 	}
-	return rulestats.Rule{
+	return RuleStats{
 		Counters:  l.Origin.counters.Load(),
 		Kind:      revision.EnvoyRules,
 		Key:       cmp.Or(truncateLabel(strings.Join(keys, ", ")), rulekey.All),
 		Hashed:    hashedKeys,
 		Plain:     plainKeys,
-		Limits:    []rulestats.Limit{limit},
+		Limits:    []LimitStats{limit},
 		Shadow:    l.Shadow,
 		QuotaMode: l.Quota,
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 )

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -86,8 +86,8 @@ func TestCatalogAgreesWithHashedDescriptors(t *testing.T) {
 		"authorization" + sha256Part("bearer old"): 5,
 		"session" + sha256Part("s1") + ",user=7":   6,
 	} {
-		if p, _ := c.Limit(name, []byte("d,"+key)); limitview.Units(p.Limit) != want {
-			t.Errorf("%s has the limit %d, want %d", key, limitview.Units(p.Limit), want)
+		if p, _ := c.Limit(name, []byte("d,"+key)); limit.UnitsOf(p.Limit) != want {
+			t.Errorf("%s has the limit %d, want %d", key, limit.UnitsOf(p.Limit), want)
 		}
 	}
 }

@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
 // tree writes files, given as names and contents in turn, and returns their directory.
@@ -153,11 +151,11 @@ func TestManyRulesHaveBoundedCountersAndLog(t *testing.T) {
 	}
 	for _, o := range l.Origins() {
 		o.Count()
-		o.CountDecision(rulestats.Denied)
+		o.CountDecision(ResultDenied)
 	}
 	described := (&Catalog{Envoy: l}).Describe()
 	last := described[len(described)-1]
-	if len(described) != maxSeries+1 || last.Name != "(other)" || last.Decisions[rulestats.Denied].Load() != 2 {
+	if len(described) != maxSeries+1 || last.Name != "(other)" || last.Decisions[ResultDenied].Load() != 2 {
 		t.Errorf("%d rules are described, and the last is %s", len(described), last.Name)
 	}
 	series := map[int64]int{}

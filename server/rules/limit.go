@@ -10,8 +10,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/limitview"
-	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -29,7 +27,7 @@ func (f *fileParser) parseInlineLimit(n *yaml.Node) string {
 		f.errorAt(n, "a rule's limit cannot be a lifetime quota or have tiers: define a policy, and write \"policy: NAME\"")
 		return ""
 	}
-	if limitview.Units(p.Limit) == 0 {
+	if limit.UnitsOf(p.Limit) == 0 {
 		f.errorAt(n, "a rule's limit cannot be 0, because an inline limit cannot receive grants: define a policy, and write \"policy: NAME\"")
 		return ""
 	}
@@ -79,7 +77,7 @@ const verbatimPeriod = `[0-9]*(?:ms|s|sec|second|m|min|minute|h|hour|d|day|w|wee
 
 // warnSurprisingLimit warns if a valid limit may not do what its numbers suggest.
 func (f *fileParser) warnSurprisingLimit(n *yaml.Node, p *policy.Policy) {
-	if text := policylint.Warning(p, time.Now().UnixNano()); text != "" {
+	if text := policy.LimitWarning(p, time.Now().UnixNano()); text != "" {
 		f.warnAt(n, "%s", text)
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
@@ -184,7 +184,7 @@ func (m *migration) httpRuleTargetKeys(p *policy.Policy, spec, key []byte, exact
 		rest, ok := r.cutScope(key)
 		if own, _ := parseInlinePolicy([]byte(r.Policy)); !ok || own.Kind != p.Kind {
 			continue
-		} else if counter := engine.NamedKey(nil, []byte(r.Counter), rest); limitview.Period(own.Limit) == limitview.Period(p.Limit) {
+		} else if counter := engine.NamedKey(nil, []byte(r.Counter), rest); limit.PeriodOf(own.Limit) == limit.PeriodOf(p.Limit) {
 			to = append(to, counter)
 		} else {
 			otherPeriod = append(otherPeriod, counter)

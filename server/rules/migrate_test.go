@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/local"
+	"github.com/stint-dev/stint/server/internal/backend/local"
 )
 
 // synced is a store with a stopped clock, and the log of Sync.

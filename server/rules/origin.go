@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
 // Origin is the location and name of an HTTP rule or an Envoy limit. It is used in warnings, metrics and `stint
@@ -23,9 +21,9 @@ type Origin struct {
 	omitsForce bool // an Envoy descriptor names a policy, and omits "force"
 
 	column   int
-	policies []string                           // the policies that the rule refers to, without tiers
-	tiers    []string                           // the references that include a tier, like quota@pro
-	counters atomic.Pointer[rulestats.Counters] // nil until a Live puts the rule in use
+	policies []string                 // the policies that the rule refers to, without tiers
+	tiers    []string                 // the references that include a tier, like quota@pro
+	counters atomic.Pointer[Counters] // nil until a Live puts the rule in use
 }
 
 // Policies returns the names of the policies that the rule refers to.

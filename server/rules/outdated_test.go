@@ -12,9 +12,9 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/backend/local"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
-	"github.com/stint-dev/stint/server/local"
 )
 
 // refusing is the store of a node that cannot update.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
-	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/backend/local"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
-	"github.com/stint-dev/stint/server/local"
 )
 
 // writePolicies writes a policies file with one fixed window, of a limit.

@@ -21,7 +21,7 @@ snapshot)
 publish)
   VERSION=$($here/version.sh)
   if [ "${2-}" != "v$VERSION" ]; then
-    echo "the tag is '${2-}', but this tree is $VERSION: tag a clean commit whose server/introspect/version.go has that version" >&2
+    echo "the tag is '${2-}', but this tree is $VERSION: tag a clean commit whose server/embedded/version.go has that version" >&2
     exit 1
   fi
   heading=$(grep -m 1 '^## ' CHANGELOG.md)

@@ -3,7 +3,7 @@
 # clone, else 0.10.0+1a2b3c4, and 0.10.0+1a2b3c4.dirty if files were changed.
 set -eu
 cd "$(dirname "$0")/../../.."
-release=$(sed -n 's/^const release = "\(.*\)"$/\1/p' server/introspect/version.go)
+release=$(sed -n 's/^const release = "\(.*\)"$/\1/p' server/embedded/version.go)
 if ! [ -e .git ] || ! commit=$(git rev-parse HEAD 2>/dev/null); then
   echo "$release"
 elif [ -n "$(git --no-optional-locks status --porcelain)" ]; then

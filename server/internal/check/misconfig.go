@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/credential"
 )
 
 // WiringCause is a way in which a gateway is misconfigured.
@@ -94,7 +93,7 @@ const warnInterval = time.Minute
 // address or token would otherwise turn all limits off unnoticed. The zero value is ready, and safe for concurrent
 // use.
 type WiringErrors struct {
-	Rejections *credential.Rejections // if not nil, also counts the wrong tokens
+	Rejections interface{ Add(store.Login) } // if not nil, also counts the wrong tokens
 
 	byCause [numWiringCauses]struct {
 		count  atomic.Int64

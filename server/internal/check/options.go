@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Option is a bit set of the options that may follow the positional arguments of LIMIT, THROTTLE and similar

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // wholeCheck is the value of SyntaxError.Limit for an error that concerns the whole check rather than one limit.

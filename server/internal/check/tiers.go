@@ -9,7 +9,6 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // PolicyName returns a policy argument without its "@tier" suffix.
@@ -47,8 +46,8 @@ func IsLower(a, b *policy.Policy) bool {
 	if a.Cap != b.Cap {
 		return a.Cap < b.Cap
 	}
-	if limitview.Units(a.Limit) != limitview.Units(b.Limit) || a.Kind != b.Kind || a.Kind > limit.KindLeak {
-		return limitview.Units(a.Limit) < limitview.Units(b.Limit)
+	if limit.UnitsOf(a.Limit) != limit.UnitsOf(b.Limit) || a.Kind != b.Kind || a.Kind > limit.KindLeak {
+		return limit.UnitsOf(a.Limit) < limit.UnitsOf(b.Limit)
 	}
 	return limit.BucketLimitOf(b.Limit).Faster(limit.BucketLimitOf(a.Limit))
 }

@@ -24,10 +24,10 @@ func WithListen(ctx context.Context, listen ListenFunc) context.Context {
 	return context.WithValue(ctx, listenKey{}, listen)
 }
 
-// Listen opens a TCP listener at host:port. Every listener and connection address is a *net.TCPAddr or a Name. The
+// ListenTCP opens a TCP listener at host:port. Every listener and connection address is a *net.TCPAddr or a Name. The
 // operating system's connections get keepalive probes after a minute of silence, to find peers that have
 // disappeared.
-func Listen(ctx context.Context, addr string) (net.Listener, error) {
+func ListenTCP(ctx context.Context, addr string) (net.Listener, error) {
 	if listen, ok := ctx.Value(listenKey{}).(ListenFunc); ok {
 		l, err := listen(ctx, "tcp", addr)
 		if err != nil {

@@ -25,7 +25,7 @@ func Network(p caller.Prefix, n netip.Prefix) (network string, ok bool) {
 }
 
 // Spellings returns the forms that a value typed by an operator may have in stored keys: the canonical form, and
-// any different legacy form (see package legacykey). name is the name of the header or descriptor entry. The result
+// any different legacy form (see dispatch.LegacyKey). name is the name of the header or descriptor entry. The result
 // is empty if the name suggests an IP address and the value is not one, or vice versa.
 func Spellings(p caller.Prefix, name, typed string) (values []string) {
 	n, isAddress := policy.ParseNetwork([]byte(typed))

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // checkRegular returns an error if a file is not regular, because it would block the watcher's call of Load.

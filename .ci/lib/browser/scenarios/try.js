@@ -2,7 +2,7 @@
 import {check} from '../checks.js';
 import {open} from '../pages.js';
 import {server} from '../servers.js';
-import {algorithms} from '../../../../server/page/assets/simulation.js';
+import {algorithms} from '../../../../server/internal/admin/ui/assets/simulation.js';
 
 // arithmetic has the real server make the decisions that the page simulates, and give the same waits.
 export async function arithmetic() {

@@ -21,11 +21,11 @@ func TestSeededBreaks(t *testing.T) {
 		{"forwarded reply header", "cluster/forward.go", "const replyHeaderSize = 5", "const replyHeaderSize = 6", "Upgrade/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
 		{"handshake", "cluster/internal/port/handshake_format.go", "minVersion = 11", "minVersion = 10", "TooOld/0.8", "want CLUSTERDOWN"},
 		{"marker", "cluster/forward_encoding.go", "bytes.TrimPrefix(payload, []byte(newArgsMarker))", "bytes.Clone(payload)", "BlockedAddress/cluster", "n2 (0.9) lets a blocked address pass"},
-		{"old key name", "server/internal/legacykey/legacykey.go", "legacyStatus > currentStatus", "legacyStatus < currentStatus", "Data$/0.3/single", "200 for the blocked X-Real-Ip"},
+		{"old key name", "server/internal/dispatch/legacykey.go", "legacyStatus > currentStatus", "legacyStatus < currentStatus", "Data$/0.3/single", "200 for the blocked X-Real-Ip"},
 		{"counter migration", "server/rules/migrate.go", "len(m.unmigrated) == 0", "len(m.unmigrated) >= 0", "CountersMove", "the counter has moved"},
 		{"stored value", "engine/limit/value_codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data$/0.1/single", "single (current) has exited"},
-		{"metric", "server/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/cluster", "lost metrics of n1: stint_raft_format_level"},
-		{"route", "server/gateway/handler.go", `"/check403"`, `"/forbid"`, "Names/single", "lost routes of single: http /check403"},
+		{"metric", "server/internal/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/cluster", "lost metrics of n1: stint_raft_format_level"},
+		{"route", "server/internal/httpapi/handler.go", `"/check403"`, `"/forbid"`, "Names/single", "lost routes of single: http /check403"},
 	} {
 		t.Run(b.name, func(t *testing.T) {
 			dir := t.TempDir()

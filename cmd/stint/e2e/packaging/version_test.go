@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 // release is the constant in the source: the version without its commit.
-var release, _, _ = strings.Cut(introspect.BuildVersion(), "+")
+var release, _, _ = strings.Cut(embedded.BuildVersion(), "+")
 
 func TestEverythingHasOneVersion(t *testing.T) {
 	minor := release[:strings.LastIndex(release, ".")]
@@ -33,7 +33,7 @@ func TestEverythingHasOneVersion(t *testing.T) {
 // TestOnlyTheTagGivesAPlainVersion runs the scripts of a release in a repository of their own.
 func TestOnlyTheTagGivesAPlainVersion(t *testing.T) {
 	dir := t.TempDir()
-	for _, path := range []string{"cmd/stint/package/version.sh", "cmd/stint/package/release.sh", "server/introspect/version.go"} {
+	for _, path := range []string{"cmd/stint/package/version.sh", "cmd/stint/package/release.sh", "server/embedded/version.go"} {
 		to := filepath.Join(dir, path)
 		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 			t.Fatal(err)

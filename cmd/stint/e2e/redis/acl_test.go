@@ -3,16 +3,18 @@
 package redis
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Redis 7.0 words its denials otherwise than later versions, which stint follows.
@@ -26,6 +28,32 @@ var oldWording = []struct {
 
 // stricter are the commands that need all keys here, and none in Redis.
 var stricter = []string{"flushall", "flushdb"}
+
+type commandInfo struct {
+	name  string
+	arity int
+}
+
+// commandsOf returns what COMMAND lists, with the subcommands in place of their containers.
+func commandsOf(t *testing.T, socket string) (all []commandInfo) {
+	c := dial(t, socket)
+	fmt.Fprint(c, "COMMAND\r\n")
+	reply, err := resp.Read(c.r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range reply.Items {
+		leaves := row.Items[9].Items
+		if len(leaves) == 0 {
+			leaves = []resp.Reply{row}
+		}
+		for _, leaf := range leaves {
+			arity, _ := strconv.Atoi(leaf.Items[1].Text)
+			all = append(all, commandInfo{leaf.Items[0].Text, arity})
+		}
+	}
+	return all
+}
 
 // TestSameRightsAsRedis gives both servers the same ACL files, and compares what they deny. The commands are only
 // queued, so all of them can be tried.
@@ -55,15 +83,15 @@ func TestSameRightsAsRedis(t *testing.T) {
 
 	var shared [][]string // each with the fewest words
 	var names []string
-	for _, c := range introspect.NewTable(nil).All {
-		words := strings.Split(c.FullName(), "|")
-		if c.Sub != nil || len(redis.do("COMMAND", "INFO", c.FullName())) < 20 {
+	for _, c := range commandsOf(t, stintSocket) {
+		words := strings.Split(c.name, "|")
+		if len(redis.do("COMMAND", "INFO", c.name)) < 20 {
 			continue
 		}
-		names = append(names, c.FullName(), words[0])
+		names = append(names, c.name, words[0])
 		// These are not queued, or Redis refuses them in a transaction.
 		if !slices.Contains(strings.Fields("multi exec discard watch quit reset save"), words[0]) && !slices.Contains(stricter, words[0]) {
-			shared = append(shared, append(words, make([]string, max(c.Arity, -c.Arity)-len(words))...))
+			shared = append(shared, append(words, make([]string, max(c.arity, -c.arity)-len(words))...))
 		}
 	}
 	if len(shared) < 150 {

@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-var record = flag.String("record", "", "file for the replies of Redis to random commands, which server/values is tested with")
+var record = flag.String("record", "", "file for the replies of Redis to random commands, which server/internal/handlers/values is tested with")
 
 // TestRecord writes what Redis replies, a command a line: its words, a tab, and the reply. Use Redis 7.2 or later,
 // because earlier versions print scores with other digits.

@@ -17,9 +17,8 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/embedded"
-	"github.com/stint-dev/stint/server/gateway"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -104,7 +103,7 @@ func (c *checkCommand) loadFiles(p *cli.Process, r *checkReport) {
 		r.addFile(kindPolicies, cmp.Or(c.Policies, by.PoliciesFile), nil)
 		r.addFile(kindRules, cmp.Or(c.Rules, by.RulesFile), nil)
 		r.addFile(kindEnvoy, cmp.Or(c.EnvoyRules, by.EnvoyRulesPath), nil)
-		if _, err := gateway.ParseProxies(by.TrustedProxies); c.TrustedProxies == nil && err == nil { // the config loader has already reported err
+		if _, err := input.ParseProxies(by.TrustedProxies); c.TrustedProxies == nil && err == nil { // the config loader has already reported err
 			c.TrustedProxies = by.TrustedProxies
 		}
 		if c.ForwardedHeader == "" && strings.EqualFold(by.ForwardedHeader, "forwarded") {
@@ -237,7 +236,7 @@ var flowStart = regexp.MustCompile(`^\s*\{\s*["']?(?:(rules|policies)["']?\s*:\s
 // KindOf detects the kind of a file from its top-level keys, and returns the name of the option that takes such a
 // file. A config file can have the keys rules and policies too, but there their values are paths.
 func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, err error) {
-	data = server.DecodeText(data)
+	data = input.Text(data)
 	if len(data) > headSize {
 		head := data[:bytes.LastIndexByte(data[:headSize], '\n')+1]
 		if kind, _ := KindOf(path, head, configKeys); kind == kindPolicies || kind == kindRules || kind == kindEnvoy {

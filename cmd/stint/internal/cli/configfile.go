@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // fileValue is the value of one key in the --config file.
@@ -37,8 +37,8 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 
 // explainConfigError adds the likeliest cause to an error of parseConfig.
 func explainConfigError(err error, data []byte, known map[string]bool) string {
-	text := server.DecodeText(data)
-	if line, fence := server.FindFence(text); line > 0 {
+	text := input.Text(data)
+	if line, fence := input.FindFence(text); line > 0 {
 		return fmt.Sprintf("line %d: %s", line, fence)
 	}
 	if advice := Foreign(data); advice != "" && !setsKnownOption(data, known) {
@@ -65,7 +65,7 @@ func setsKnownOption(data []byte, known map[string]bool) bool {
 // scalars. Errors name the line.
 func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, error) {
 	var doc yaml.Node
-	data = server.DecodeText(data)
+	data = input.Text(data)
 	dec := yaml.NewDecoder(bytes.NewReader(data))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil // empty, or comments only

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // An Option is a field of a struct. It is set by --name, by the variable STINT_NAME, or by the key name in the
@@ -155,7 +155,7 @@ func (o *Option) decodeIntoField() error {
 		v.SetString(text)
 		return nil
 	case reflect.Bool:
-		on, err := server.ParseBool(text)
+		on, err := input.ParseBool(text)
 		v.SetBool(on != o.hasTag("negated"))
 		if err != nil && !o.IsSwitch() {
 			return fmt.Errorf("%q is not one of yes, no", text)
@@ -178,11 +178,11 @@ func (o *Option) decodeIntoField() error {
 // parseNumber reads a duration, a size or a count.
 func (o *Option) parseNumber(text string, t reflect.Type) (int64, error) {
 	if t == reflect.TypeFor[time.Duration]() {
-		d, err := server.ParseDuration(text)
+		d, err := input.ParseDuration(text)
 		return int64(d), err
 	}
 	if o.Tag.Get("placeholder") == "SIZE" {
-		return server.ParseSize(text)
+		return input.ParseSize(text)
 	}
 	n, err := strconv.ParseUint(text, 10, 63) // base 10, because Go's literal syntax would read 010 as octal
 	if errors.Is(err, strconv.ErrRange) {

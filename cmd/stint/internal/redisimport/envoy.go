@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/operate"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -29,7 +30,7 @@ const (
 // conversion is a stint counter together with the source keys whose counts are added to it. Several keys share a
 // counter if stint treats their callers as one, such as the addresses in an IPv6 /64.
 type conversion struct {
-	windowCounter
+	operate.EnvoyCounter
 	keys []*envoyKey
 
 	raised bool
@@ -158,10 +159,10 @@ func planConversions(r *envoyResolver, keys []*envoyKey) (all []*conversion) {
 	byKey := map[string]*conversion{}
 	for _, k := range keys {
 		for _, w := range r.resolveCounters(k) {
-			c := byKey[w.key]
+			c := byKey[w.Key]
 			if c == nil {
-				c = &conversion{windowCounter: w}
-				byKey[w.key], all = c, append(all, c)
+				c = &conversion{EnvoyCounter: w}
+				byKey[w.Key], all = c, append(all, c)
 			}
 			c.keys = append(c.keys, k)
 		}
@@ -195,8 +196,8 @@ func (w *targetWriter) raiseCounters(page []*contribution) error {
 	}
 	page = slices.DeleteFunc(slices.Clone(page), func(s *contribution) bool { return s.done })
 	for _, s := range page {
-		w.c.queue("EVALSHA", raiseSHA, "2", s.key, receiptKey(s.key, s.from.name),
-			formatInt(s.limit), formatInt(s.period), formatInt(s.from.start+s.period), formatInt(s.from.count), formatInt(s.floor), dryRun)
+		w.c.queue("EVALSHA", raiseSHA, "2", s.Key, receiptKey(s.Key, s.from.name),
+			formatInt(s.Limit), formatInt(s.Period), formatInt(s.from.start+s.Period), formatInt(s.from.count), formatInt(s.floor), dryRun)
 	}
 	replies, err := w.c.flush()
 	for i, r := range replies {
@@ -238,7 +239,7 @@ func (t *reportBuilder) addConversions(keys []*envoyKey, conversions []*conversi
 	for _, c := range conversions {
 		if c.raised {
 			report.Raised++
-			t.report.Bytes += int64(counterBytes + len(c.key) + receiptBytes*len(c.keys))
+			t.report.Bytes += int64(counterBytes + len(c.Key) + receiptBytes*len(c.keys))
 		}
 	}
 }

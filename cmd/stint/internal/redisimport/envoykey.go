@@ -1,9 +1,7 @@
 package redisimport
 
 import (
-	"bytes"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,8 +9,7 @@ import (
 	"unicode"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/gateway/envoy"
+	"github.com/stint-dev/stint/server/operate"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -72,25 +69,6 @@ func parseWindowStart(key string) (start int64, ok bool) {
 
 func (k *envoyKey) nameWithoutTimestamp() string { return k.name[:len(k.name)-startDigits-1] }
 
-// windowCounter is the counter that stint keeps for an Envoy descriptor.
-type windowCounter struct {
-	key           string
-	limit, period int64 // period is in seconds, or 0 if the descriptor uses a named policy
-}
-
-// candidates holds the stint counters of all descriptors that could have produced one source key.
-type candidates struct {
-	fromRules []windowCounter // counters of the matching rules, with any time unit
-
-	// Counters for limits that Envoy may have sent in the request. In sentOverRule the sent limit overrides a rule;
-	// in sentWithoutRule no rule sets a limit. There is a counter for each time unit that fits the key.
-	sentOverRule    []windowCounter
-	sentWithoutRule []windowCounter
-
-	found    bool // at least one descriptor matches the key
-	complete bool // the search was exhaustive
-}
-
 // envoyResolver maps source keys to stint counters, using one reading of stint's clock.
 type envoyResolver struct {
 	rules  *rules.Envoy // if nil, keys whose window has not ended get the outcome r.noRules
@@ -111,22 +89,22 @@ func (r *envoyResolver) hasPlausibleStart(k *envoyKey) bool {
 
 // resolveCounters returns the stint counters that take over a key's count. If there are none, it records the reason
 // in k.outcome.
-func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
+func (r *envoyResolver) resolveCounters(k *envoyKey) []operate.EnvoyCounter {
 	c := r.findCandidates(k)
-	all := c.fromRules
+	all := c.FromRules
 	now := r.clock.ms / 1000
 	aligned, otherUnit := r.selectCounters(k, c)
-	ownWindowEnded := slices.ContainsFunc(aligned, func(w windowCounter) bool { return k.start+w.period <= now && r.ttlFitsPeriod(k, w.period) })
-	current := slices.DeleteFunc(slices.Clone(aligned), func(w windowCounter) bool { return now < k.start || k.start+w.period <= now })
-	hasPolicy := slices.ContainsFunc(all, func(w windowCounter) bool { return w.period == 0 })
+	ownWindowEnded := slices.ContainsFunc(aligned, func(w operate.EnvoyCounter) bool { return k.start+w.Period <= now && r.ttlFitsPeriod(k, w.Period) })
+	current := slices.DeleteFunc(slices.Clone(aligned), func(w operate.EnvoyCounter) bool { return now < k.start || k.start+w.Period <= now })
+	hasPolicy := slices.ContainsFunc(all, func(w operate.EnvoyCounter) bool { return w.Period == 0 })
 	monthEnd, isCalendarMonth := r.findMonthEnd(k)
 
 	switch {
 	case isCalendarMonth && monthEnd <= now:
 		k.outcome = expired
-	case isCalendarMonth && c.found:
+	case isCalendarMonth && c.Found:
 		k.outcome = envoyCalendarMonth
-	case len(current) > 0 && !hasPolicy && c.complete:
+	case len(current) > 0 && !hasPolicy && c.Complete:
 		if otherUnit {
 			k.outcome, k.detail = envoyOtherUnit, formatCounterKeys(current)
 		} else if len(current) > 1 {
@@ -137,7 +115,7 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 		k.outcome = expired
 	case r.rules == nil:
 		k.outcome, k.detail = r.noRules, r.failure
-	case !c.complete:
+	case !c.Complete:
 		k.outcome, k.detail = envoyUndecidable, "the key can be split into descriptor entries in too many ways"
 	case hasPolicy:
 		k.outcome, k.detail = envoyPolicy, formatCounterKeys(all)
@@ -158,70 +136,25 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 //
 // A TTL can fit both a second and a minute, because the jitter is longer than either. No other units overlap. A TTL
 // that fits no unit is ignored, because a longer jitter may be configured.
-func (r *envoyResolver) selectCounters(k *envoyKey, c candidates) (selected []windowCounter, otherUnit bool) {
-	aligned := slices.DeleteFunc(slices.Clone(c.fromRules), func(w windowCounter) bool { return w.period == 0 || k.start%w.period != 0 })
-	fitting := slices.DeleteFunc(slices.Clone(aligned), func(w windowCounter) bool { return !r.ttlFitsPeriod(k, w.period) })
+func (r *envoyResolver) selectCounters(k *envoyKey, c operate.EnvoyCandidates) (selected []operate.EnvoyCounter, otherUnit bool) {
+	aligned := slices.DeleteFunc(slices.Clone(c.FromRules), func(w operate.EnvoyCounter) bool { return w.Period == 0 || k.start%w.Period != 0 })
+	fitting := slices.DeleteFunc(slices.Clone(aligned), func(w operate.EnvoyCounter) bool { return !r.ttlFitsPeriod(k, w.Period) })
 	if len(fitting) > 0 {
-		return append(fitting, c.sentWithoutRule...), false
+		return append(fitting, c.SentWithoutRule...), false
 	}
-	if sent := slices.Concat(c.sentOverRule, c.sentWithoutRule); len(sent) > 0 {
+	if sent := slices.Concat(c.SentOverRule, c.SentWithoutRule); len(sent) > 0 {
 		return sent, true
 	}
 	return aligned, false
 }
 
-// findCandidates splits a key into the descriptors that could have produced it, and returns their counters. If the
-// rules list no such descriptor, it tries unlisted descriptors in the key's domain.
-func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
+// findCandidates returns the counters of the descriptors that could have produced a key.
+func (r *envoyResolver) findCandidates(k *envoyKey) operate.EnvoyCandidates {
 	joined, hasPrefix := strings.CutPrefix(k.nameWithoutTimestamp(), r.prefix)
 	if r.rules == nil || !hasPrefix {
-		return candidates{complete: true}
+		return operate.EnvoyCandidates{Complete: true}
 	}
-	addUnlimited := func(domain []byte, entries []rules.EnvoyEntry) {
-		c.found = true
-		c.sentWithoutRule = r.appendRequestLimitCounters(c.sentWithoutRule, k, domain, entries)
-	}
-	c.complete = r.rules.SplitCacheKey(joined, func(domain []byte, entries []rules.EnvoyEntry) {
-		matches, err := envoy.Matches(r.rules, domain, [][]rules.EnvoyEntry{entries})
-		if err != nil || matches[0].Limit.Policy == nil {
-			addUnlimited(domain, entries)
-			return
-		}
-		c.found = true
-		l := matches[0].Limit
-		w := windowCounter{key: string(l.Policy) + ":" + string(l.Key)}
-		if policy.IsInline(l.Policy) { // the policy has the form fixed-window:limit:period
-			parts := bytes.Split(l.Policy, []byte(":"))
-			period, _ := limit.ParsePeriod(parts[2])
-			w = windowCounter{string(l.Counter), parseIntOrZero(string(parts[1])), period / int64(time.Second)}
-			c.sentOverRule = r.appendRequestLimitCounters(c.sentOverRule, k, domain, entries)
-		}
-		if !slices.Contains(c.fromRules, w) {
-			c.fromRules = append(c.fromRules, w)
-		}
-	})
-	if !c.found {
-		splitUnlistedDescriptors(r.rules, joined, addUnlimited)
-	}
-	return c
-}
-
-// appendRequestLimitCounters appends the counters that a descriptor has if Envoy sends the limit in the request: one
-// for each time unit that fits the key's start and TTL. The sent limit is unknown, so the highest possible value is
-// used. That is harmless, because a counter stores only the usage.
-func (r *envoyResolver) appendRequestLimitCounters(all []windowCounter, k *envoyKey, domain []byte, entries []rules.EnvoyEntry) []windowCounter {
-	for _, unit := range rules.EnvoyUnits {
-		period := int64(unit.Length / time.Second)
-		if k.start%period != 0 || !r.ttlFitsPeriod(k, period) {
-			continue
-		}
-		counter, err := envoy.SentCounter(r.rules, domain, entries, unit.Length)
-		w := windowCounter{key: string(counter), limit: math.MaxUint32, period: period}
-		if err == nil && !slices.Contains(all, w) {
-			all = append(all, w)
-		}
-	}
-	return all
+	return operate.FindEnvoyCounters(r.rules, joined, func(period int64) bool { return k.start%period == 0 && r.ttlFitsPeriod(k, period) })
 }
 
 // findMonthEnd recognizes a counter written with USE_CALENDAR_MONTH_RATE_LIMIT, and returns the end of its month.
@@ -299,10 +232,10 @@ func (r *envoyResolver) containsDomain(joined string) bool {
 	return false
 }
 
-func formatCounterKeys(all []windowCounter) string {
+func formatCounterKeys(all []operate.EnvoyCounter) string {
 	keys := make([]string, len(all))
 	for i, w := range all {
-		keys[i] = fmt.Sprintf("%.*q", exampleBytes, w.key)
+		keys[i] = fmt.Sprintf("%.*q", exampleBytes, w.Key)
 	}
 	return strings.Join(keys, " and ")
 }

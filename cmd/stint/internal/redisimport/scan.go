@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -126,7 +126,7 @@ func (s *scanner) selectImportableKeys(db int, keys []resp.Reply) []*entry {
 func (s *scanner) matchesPatterns(key string) bool {
 	found := len(s.Match) == 0
 	for i, pattern := range s.Match {
-		if len(s.Match) == 1 || command.Match([]byte(pattern), []byte(key)) {
+		if len(s.Match) == 1 || input.MatchGlob([]byte(pattern), []byte(key)) {
 			s.results.patternUsed[i], found = true, true
 		}
 	}

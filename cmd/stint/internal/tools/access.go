@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Access holds the options that `stint backup` and `stint restore` use to connect to a running server. Unlike
@@ -64,7 +64,7 @@ func (a *Access) endpointAt(p *cli.Process, flag string, addrs ...string) (*endp
 		return nil, cli.Invalid(flag, err.Error())
 	}
 	e.Addr = extendTLSToList(e.Addr)
-	if err := transport.CheckAddr(e.Addr[0]); err != nil {
+	if err := input.CheckAddr(e.Addr[0]); err != nil {
 		return nil, cli.Invalid(flag, err.Error())
 	}
 	if e.RequirepassFile == "" && e.Requirepass == "" {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // connectToResponding connects to the first address that gives any reply to PING. A single address gets no PING.
@@ -98,7 +98,7 @@ func (r *Remote) describeFailure(err error) string {
 	case errors.Is(err, errNoListener):
 		cause = errNoListener.Error()
 	case errors.Is(err, errTimeout):
-		cause = "no reply within " + server.FormatDuration(r.Timeout)
+		cause = "no reply within " + input.FormatDuration(r.Timeout)
 	}
 	return fmt.Sprintf("%s (%s)", r.Addr[0], cause)
 }

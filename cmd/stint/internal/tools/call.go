@@ -12,7 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/operate"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -69,12 +69,11 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 	for i, arg := range c.Command {
 		args[i] = []byte(arg)
 	}
-	fields, _ := replyFieldNames(args)
 	_, err = fmt.Fprintln(p.Stdout, strings.Join(formatReplyLines(args, r), "\n"))
 	if err != nil {
 		return cli.ExitFailure, err
 	}
-	sentence, passes := interpretDecision(r, fields)
+	sentence, passes := interpretDecision(r, operate.LayoutOf(args, r).Fields)
 	if sentence != "" {
 		fmt.Fprintf(p.Stdout, "\n%s\n", sentence)
 	}
@@ -84,39 +83,13 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 	return cli.ExitOK, nil
 }
 
-// multilineCommands are the commands whose reply is printed as multi-line text. In other replies, each value is
-// kept on one line.
-var multilineCommands = []string{"info", "raft|info", "client|info", "client|list", "latency|doctor", "latency|graph"}
-
 // formatReplyLines renders the reply to a command.
 func formatReplyLines(args [][]byte, r resp.Reply) []string {
-	if c := commands.Called(args); c != nil && slices.Contains(multilineCommands, c.FullName()) {
+	layout := operate.LayoutOf(args, r)
+	if layout.Multiline {
 		return render.Report(r)
 	}
-	fields, rows := replyFieldNames(args)
-	if strings.EqualFold(string(args[0]), "inspect") && hasField(r, "loans") {
-		rows = []string{"borrower", "tokens", "expires_ms"} // the command table has the column names for leases, not for loans
-	}
-	return render.Reply(r, fields, rows)
-}
-
-func hasField(r resp.Reply, name string) bool {
-	for pair := range slices.Chunk(r.Items, 2) {
-		if pair[0].Text == name {
-			return true
-		}
-	}
-	return false
-}
-
-// replyFieldNames looks up the labels for a command's reply: fields for its elements, and rows for the columns of
-// nested arrays.
-func replyFieldNames(args [][]byte) (fields, rows []string) {
-	c := commands.Called(args)
-	if c == nil {
-		return nil, nil
-	}
-	return strings.Fields(c.Reply), strings.Fields(c.Rows)
+	return render.Reply(r, layout.Fields, layout.Rows)
 }
 
 // connectAndSend connects and has the server run the command.
@@ -131,7 +104,7 @@ func (c *callCommand) connectAndSend() (r resp.Reply, warnings []string, err err
 	if err == nil {
 		r, warnings, err = c.send(q)
 		if errors.Is(err, errTimeout) {
-			err = fmt.Errorf("no reply within %v: the command may or may not have run; raise --timeout to wait longer", server.FormatDuration(c.Timeout))
+			err = fmt.Errorf("no reply within %v: the command may or may not have run; raise --timeout to wait longer", input.FormatDuration(c.Timeout))
 		}
 	}
 	if replyErr := replyError(""); err != nil && !errors.As(err, &replyErr) {
@@ -191,9 +164,9 @@ func interpretDecision(r resp.Reply, fields []string) (sentence string, passes b
 	case denied && wait < 0:
 		return "denied: waiting will not help", false
 	case denied:
-		return "denied: try again in " + server.FormatDuration(wait), false
+		return "denied: try again in " + input.FormatDuration(wait), false
 	case wait > 0:
-		return "allowed: hold the request back for " + server.FormatDuration(wait), true
+		return "allowed: hold the request back for " + input.FormatDuration(wait), true
 	}
 	return "", true
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/policyjoin"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -125,7 +125,7 @@ func (d *documents) readFile(path string, stdin io.Reader) (name string, data []
 		err = fmt.Errorf("%s: the file cannot be read: %w", name, cmp.Or(errors.Unwrap(err), err))
 	case len(data) > check.MaxFile:
 		err = fmt.Errorf("%s: the file is larger than 4 MiB", name)
-	case len(bytes.TrimSpace(server.DecodeText(data))) == 0:
+	case len(bytes.TrimSpace(input.Text(data))) == 0:
 		err = fmt.Errorf("%s: the file is empty; to drop a document, give stint apply --remove KIND", name)
 	}
 	return name, data, err

@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/redisimport"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // importCommand is `stint import URL`.
@@ -66,8 +66,8 @@ func (c *importCommand) Validate() error {
 		return cli.Invalid("match", "the pattern is empty")
 	}
 	for _, pattern := range c.Match {
-		if len(pattern) > command.MaxPattern {
-			return cli.Invalid("match", fmt.Sprintf("a pattern may have at most %d bytes", command.MaxPattern))
+		if len(pattern) > input.MaxPattern {
+			return cli.Invalid("match", fmt.Sprintf("a pattern may have at most %d bytes", input.MaxPattern))
 		}
 	}
 	switch {

@@ -11,8 +11,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/operate"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -48,7 +47,7 @@ func (o *operation) Do(ctx context.Context, commands ...[]string) ([]resp.Reply,
 	// The name keeps what the operator has typed out of the server's logs. Unlike CLIENT SETNAME, HELLO needs no
 	// permission. It fails only without a login, and then the other commands report that.
 	o.named = true
-	setName := []string{"HELLO", "2", "SETNAME", command.OperatorName}
+	setName := []string{"HELLO", "2", "SETNAME", operate.ClientName}
 	replies, err := o.respClient.Do(ctx, append([][]string{setName}, commands...)...)
 	if err != nil {
 		return nil, err
@@ -103,7 +102,7 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 		case replyErr != "" || errors.As(err, &replyErr):
 			err = errors.New(render.Printable(replyErr.withAdvice()))
 		case errors.Is(err, errTimeout):
-			err = fmt.Errorf("%s has not responded within %v: raise --timeout to wait longer", o.Addr[0], server.FormatDuration(o.Timeout))
+			err = fmt.Errorf("%s has not responded within %v: raise --timeout to wait longer", o.Addr[0], input.FormatDuration(o.Timeout))
 		}
 		return failureCode, err
 	})

@@ -16,8 +16,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // tlsPrefix is the prefix of an address that uses TLS.
@@ -63,7 +62,7 @@ func (r *Remote) Validate() error {
 		return bad("addr", "%v", err)
 	}
 	r.Addr = extendTLSToList(r.Addr)
-	if err := transport.CheckAddr(r.Addr[0]); err != nil {
+	if err := input.CheckAddr(r.Addr[0]); err != nil {
 		return bad("addr", "%v", err)
 	}
 	_, port, _ := net.SplitHostPort(strings.TrimPrefix(r.Addr[0], tlsPrefix))
@@ -75,7 +74,7 @@ func (r *Remote) Validate() error {
 	case (r.Cert == "") != (r.Key == ""):
 		return bad("cert", "--cert and --key must be given together")
 	case r.Timeout <= 0 || r.Timeout > time.Hour:
-		return bad("timeout", "%v is out of range: want above 0, up to 1h", server.FormatDuration(r.Timeout))
+		return bad("timeout", "%v is out of range: want above 0, up to 1h", input.FormatDuration(r.Timeout))
 	}
 	return nil
 }
@@ -105,7 +104,7 @@ func (r *Remote) connect() (*respClient, error) {
 		hint := cmp.Or(r.hint, "start one with stint serve, or give its address with --addr")
 		return nil, fmt.Errorf("%w at %s: %s: %w", errNoListener, r.Addr[0], hint, err)
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, fmt.Errorf("the server at %s cannot be reached in %v", r.Addr[0], server.FormatDuration(r.Timeout))
+		return nil, fmt.Errorf("the server at %s cannot be reached in %v", r.Addr[0], input.FormatDuration(r.Timeout))
 	case err != nil:
 		return nil, fmt.Errorf("the server at %s cannot be reached: %w", r.Addr[0], err)
 	}
@@ -132,7 +131,7 @@ func (r *Remote) password() (password string, err error) {
 	if r.RequirepassFile == "" {
 		return r.Requirepass, nil
 	}
-	if password, err = server.ReadSecret(r.RequirepassFile, "password"); err != nil {
+	if password, err = input.ReadSecret(r.RequirepassFile, "password"); err != nil {
 		err = cli.Invalid("requirepass-file", err.Error())
 	}
 	return password, err
@@ -146,7 +145,7 @@ func authenticate(q *respClient, user, password string) error {
 	}
 	_, err := q.call(append(auth, password)...)
 	wrong := err != nil && strings.HasPrefix(err.Error(), "WRONGPASS")
-	if cause := server.SecretWarning(password); wrong && cause != "" {
+	if cause := input.SecretWarning(password); wrong && cause != "" {
 		return replyError(err.Error() + " The password that was sent " + cause + ".")
 	}
 	return err
@@ -161,12 +160,12 @@ func (r *Remote) tlsConfig() (*tls.Config, error) {
 			return nil, cli.Invalid("cacert", fmt.Sprintf("the file cannot be read: %v", err))
 		}
 		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(server.DecodeText(data)) {
+		if !config.RootCAs.AppendCertsFromPEM(input.Text(data)) {
 			return nil, cli.Invalid("cacert", r.Cacert+" holds no certificate in PEM form")
 		}
 	}
 	if r.Cert != "" {
-		pair, err := server.ReadKeyPair(r.Cert, r.Key)
+		pair, err := input.ReadKeyPair(r.Cert, r.Key)
 		if err != nil {
 			return nil, cli.Invalid("cert", fmt.Sprintf("certificate and key cannot be used: %v", err))
 		}

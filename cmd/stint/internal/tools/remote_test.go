@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // cannedServer returns a client that gets these replies.
@@ -42,7 +42,7 @@ func TestInvisibleCharactersAreNamed(t *testing.T) {
 			}
 		}
 	}
-	if got := server.SecretWarning("two wörds"); got != "" {
+	if got := input.SecretWarning("two wörds"); got != "" {
 		t.Errorf("an ordinary password %s", got)
 	}
 }

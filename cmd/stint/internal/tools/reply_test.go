@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/server/operate"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -89,7 +90,7 @@ func TestVerdicts(t *testing.T) {
 		for _, word := range strings.Fields(x.command) {
 			args = append(args, []byte(word))
 		}
-		fields, _ := replyFieldNames(args)
+		fields := operate.LayoutOf(args, resp.Reply{}).Fields
 		if got, passes := interpretDecision(replyOf(t, x.reply), fields); got != x.want || passes != x.passes {
 			t.Errorf("%s %s: %q, %v, want %q, %v", x.command, x.reply, got, passes, x.want, x.passes)
 		}

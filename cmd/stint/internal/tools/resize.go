@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/server/embedded"
-	"github.com/stint-dev/stint/server/transport"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // resizeCommand is `stint resize`.
@@ -40,7 +40,7 @@ Exit code 0: the omitted nodes may stop. 1: they must not.`
 // Validate checks the command-line values after parsing.
 func (c *resizeCommand) Validate() error {
 	for _, addr := range c.Join {
-		if err := transport.CheckHostPort(addr); err != nil {
+		if err := input.CheckHostPort(addr); err != nil {
 			return cli.Invalid("join", err.Error())
 		}
 	}

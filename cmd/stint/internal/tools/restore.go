@@ -15,7 +15,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 // restoreCommand is `stint restore FILE`. It either writes a data directory or sends the backup to a running node
@@ -220,7 +220,7 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 		if err := lock.Release(); err != nil {
 			return err
 		}
-		info, err := persist.Restore(c.path, c.Dir, introspect.BuildVersion(), latest)
+		info, err := persist.Restore(c.path, c.Dir, embedded.BuildVersion(), latest)
 		if err != nil {
 			return err
 		}

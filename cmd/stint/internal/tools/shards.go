@@ -13,8 +13,8 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/resp"
-	"github.com/stint-dev/stint/server/transport"
 )
 
 // shardsCommand is `stint shards ACTION`.
@@ -59,7 +59,7 @@ func (c *shardsCommand) Validate() error {
 		if c.Target == "" {
 			return errors.New("shards add wants a client address of the new cluster: stint shards add 10.0.1.1:6390")
 		}
-		if err := transport.CheckAddr(c.Target); err != nil {
+		if err := input.CheckAddr(c.Target); err != nil {
 			return fmt.Errorf("shards add: %w", err)
 		}
 	case "remove":

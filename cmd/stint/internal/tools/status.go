@@ -9,8 +9,8 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Exit codes of stint status, for monitors and containers.
@@ -55,7 +55,7 @@ The last minute's rejected logins on all nodes are noted by user, but are no pro
 // Validate checks the command-line values after parsing.
 func (c *statusCommand) Validate() error {
 	if c.For > time.Hour {
-		return cli.Invalid("for", fmt.Sprintf("%v is out of range: want up to 1h", server.FormatDuration(c.For)))
+		return cli.Invalid("for", fmt.Sprintf("%v is out of range: want up to 1h", input.FormatDuration(c.For)))
 	}
 	return c.Remote.Validate()
 }

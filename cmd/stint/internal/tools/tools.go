@@ -3,14 +3,7 @@ package tools
 
 import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/server/introspect"
 )
-
-// commands is the server's command table, used to look up command names and the labels of reply fields.
-var commands = introspect.NewTable(nil)
-
-// Callable reports whether the server has a command of this name.
-func Callable(name string) bool { return commands.Called([][]byte{[]byte(name)}) != nil }
 
 // Commands returns this package's subcommands, except for Recover.
 func Commands(program *cli.Program) []*cli.Command {

@@ -8,11 +8,10 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/command"
 )
 
 func TestAnUnsavedChangeIsNotShownAsPartial(t *testing.T) {
-	reply := "-" + command.ErrIndeterminate(store.Unsaved+"the disk is full") + "\r\n"
+	reply := "-INDETERMINATE outcome unknown: " + store.Unsaved + "the disk is full\r\n"
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		nc, _ := net.Pipe()
 		return &cannedConn{Conn: nc, replies: strings.NewReader(strings.Repeat(reply, 20))}, nil

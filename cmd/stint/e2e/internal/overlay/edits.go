@@ -67,9 +67,9 @@ func goEdits() []edit {
 
 // stintEdits hide what a node reports about the real process.
 var stintEdits = []edit{
-	insertAfter("server/introspect/info.go", "func (w *infoWriter) writeField(name string, value any) {",
+	insertAfter("server/internal/handlers/introspect/info.go", "func (w *infoWriter) writeField(name string, value any) {",
 		`switch name { case "process_id", "go_version", "goroutines", "used_cpu_sys", "used_cpu_user", `+
 			`"used_memory_rss", "used_memory_heap", "mem_fragmentation_ratio", "gc_pause_total_us", "gc_pause_max_us": value = 0 }`),
-	replace("server/admin/handler.go",
+	replace("server/internal/admin/handler.go",
 		", collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))", "); _ = collectors.NewGoCollector"),
 }
