@@ -5,10 +5,15 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"go/parser"
+	"go/token"
 	"io"
+	"io/fs"
 	"maps"
+	"os"
 	"os/exec"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -96,7 +101,7 @@ func TestImportsPointOneWay(t *testing.T) {
 			}
 			// A sidecar borrows with the code of the Go client, so that both keep the same promises. That package
 			// imports the engine alone.
-			if p.ImportPath == module+"/server/internal/upstream" && imported == module+"/client/borrow" {
+			if p.ImportPath == module+"/server/internal/backend/upstream" && imported == module+"/client/borrow" {
 				continue
 			}
 			if p.ImportPath == module+"/server/embedded" && (layer == "cluster" || layer == "persist") {
@@ -112,12 +117,85 @@ func TestImportsPointOneWay(t *testing.T) {
 	}
 }
 
+// place is the position of a package in the tree of server/, counted from the top.
+type place struct{ row, layer int }
+
+// serverTree reads the tree in the architecture page, by import path.
+func serverTree(t *testing.T) map[string]place {
+	_, section, _ := strings.Cut(readRoot(t, "docs/internals/architecture.md"), "\n### server\n")
+	_, block, _ := strings.Cut(section, "```text\n")
+	block, _, _ = strings.Cut(block, "```")
+	const layerColumn = len("front ends  ")
+	tree, layer := map[string]place{}, 0
+	for line := range strings.Lines(block) {
+		if line[0] != ' ' {
+			layer++
+		}
+		name := strings.Fields(line[layerColumn:])[0]
+		if !strings.HasPrefix(name, "server/") {
+			name = "server/internal/" + name
+		}
+		tree[module+"/"+name] = place{row: len(tree), layer: layer}
+	}
+	return tree
+}
+
+// testedFromAbove has the packages whose external tests (package x_test) hold them to the real code of a higher layer,
+// which a copy in the test could not replace.
+var testedFromAbove = map[string][]string{
+	"access/acl":    {"handlers/introspect"}, // every command has its permissions
+	"backend/local": {"handlers/introspect"}, // every command reaches the journal
+	"config/diff":   {"httpapi", "envoy"},    // a diff predicts the keys that the front ends derive
+}
+
+// TestServerImportsPointDown holds the packages of server/ to the tree in the architecture page, on every system and
+// with the tagged tests.
+func TestServerImportsPointDown(t *testing.T) {
+	const internal = module + "/server/internal/"
+	tree := serverTree(t)
+	unseen := maps.Clone(tree)
+	err := fs.WalkDir(os.DirFS(root), "server", func(file string, _ fs.DirEntry, err error) error {
+		if !strings.HasSuffix(file, ".go") {
+			return err
+		}
+		pkg := module + "/" + path.Dir(file)
+		from, isListed := tree[pkg]
+		if !isListed {
+			t.Errorf("the tree in the architecture page omits the package of %s", file)
+			return nil
+		}
+		delete(unseen, pkg)
+		source, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, parser.ImportsOnly)
+		if err != nil {
+			return err
+		}
+		for _, spec := range source.Imports {
+			imported := strings.Trim(spec.Path.Value, `"`)
+			to, inServer := tree[imported]
+			openToTests := to.layer == from.layer || imported == internal+"backend/local"
+			if strings.HasSuffix(source.Name.Name, "_test") {
+				above := testedFromAbove[strings.TrimPrefix(pkg, internal)]
+				openToTests = openToTests || slices.Contains(above, strings.TrimPrefix(imported, internal))
+			}
+			allowed := to.row > from.row || (openToTests && strings.HasSuffix(file, "_test.go"))
+			if inServer && !allowed {
+				t.Errorf("%s imports %s, which is above it", file, imported)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name := range unseen {
+		t.Errorf("the architecture page has %s, which does not exist", name)
+	}
+}
+
 // borders lists the packages of this module that an internal package may import. A name without a slash is a sibling.
 // None may import its parent, so each can be read without Group, State, Client or Tx.
 var borders = map[string]string{
-	"engine/internal/view":      "engine/limit",
-	"server/internal/limitview": "engine/limit",
-	"server/internal/traits":    "",
+	"engine/internal/view": "engine/limit",
 
 	"persist/internal/boltfile": "",
 	"persist/internal/codec":    "",

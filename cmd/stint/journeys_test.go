@@ -26,7 +26,7 @@ func TestJourneysLeadThroughTheCode(t *testing.T) {
 
 func TestThePackageMapMatchesTheTree(t *testing.T) {
 	page := readRoot(t, "docs/internals/architecture.md")
-	for _, layer := range []string{"engine", "server", "cluster", "persist", "client"} {
+	for _, layer := range []string{"engine", "cluster", "persist", "client"} { // for server, see TestServerImportsPointDown
 		_, section, _ := strings.Cut(page, "\n### "+layer+"\n")
 		section, _, _ = strings.Cut(section, "\n#")
 		packages, err := os.ReadDir(filepath.Join(root, layer, "internal"))
