@@ -28,7 +28,7 @@ func (c *Client) tryLimitFromLoan(ctx context.Context, r *Result, policy, key st
 	}
 	r.fillFromLoan(&q)
 	c.watchUsedPolicy(policy)
-	c.cacheBlockState(policy, key, limit.Consume, r)
+	c.cacheBlockState(policy, key, "", limit.Consume, r)
 	return true
 }
 
@@ -86,7 +86,7 @@ func (c *Client) tryLimitAllFromLoans(ctx context.Context, requests []Request) (
 			r.taken = 0
 		}
 		c.watchUsedPolicy(all[i].Policy)
-		c.cacheBlockState(all[i].Policy, all[i].Key.Key, limit.Consume, r)
+		c.cacheBlockState(all[i].Policy, all[i].Key.Key, "", limit.Consume, r)
 		wait = longerWait(wait, r.RetryAfter)
 	}
 	whole := combineResults(each, first < 0, wait)
@@ -100,7 +100,7 @@ func (c *Client) sendBorrowCommands(ctx context.Context, commands [][]string) []
 	replies := make([]any, len(commands))
 	if c.direct != nil {
 		for i, args := range commands {
-			replies[i] = c.sendBorrowDirect(ctx, args)
+			replies[i] = toBorrowReply(c.direct.execUncounted(ctx, args))
 		}
 		return replies
 	}
@@ -112,10 +112,7 @@ func (c *Client) sendBorrowCommands(ctx context.Context, commands [][]string) []
 	}
 	_, _ = pipe.Exec(ctx) // errors are read from each command below
 	for i, cmd := range sent {
-		replies[i] = cmd.Val()
-		if reply.IsError(cmd.Err()) {
-			replies[i] = toBorrowRefusal(cmd.Err())
-		}
+		replies[i] = toBorrowReply(cmd.Result())
 	}
 	if replies[len(replies)-1] == nil {
 		c.currentNode.CompareAndSwap(at, at+1)
@@ -123,18 +120,12 @@ func (c *Client) sendBorrowCommands(ctx context.Context, commands [][]string) []
 	return replies
 }
 
-func (c *Client) sendBorrowDirect(ctx context.Context, args []string) any {
-	value, err := c.direct.execUncounted(ctx, args)
-	if reply.IsError(err) {
-		return toBorrowRefusal(err)
-	}
-	return value
-}
-
-// toBorrowRefusal converts an error reply to the form that borrow.Send returns: nil for an outage, and otherwise a
-// borrow.Refusal.
-func toBorrowRefusal(err error) any {
-	if reply.KindOf(err).IsOutage() {
+// toBorrowReply converts a command's result to the form that borrow.Send returns.
+func toBorrowReply(value any, err error) any {
+	switch kind := reply.KindOf(err); {
+	case kind == reply.None:
+		return value
+	case kind.IsOutage():
 		return nil
 	}
 	return borrow.Refusal(err.Error())

@@ -51,17 +51,23 @@ func (c *Client) runCheck(ctx context.Context, command string, spec *checkParams
 	q := new(*spec) // copied, because applyOptions would make spec escape to the heap on the direct path too
 	q.applyOptions(options)
 	q.sentAt = time.Now()
+	var o outcome
 	if c.retry > 0 {
-		o := c.checkWithIDs(ctx, command, []Request{{*q}}, "")
-		r, err := c.handleCheckReply(q, o.reply, o.err)
-		c.retriedLeases.addIfRetried(&o, q, &r)
-		if !r.Allowed {
-			c.cancelCheck(&o)
-		}
-		return r, err
+		o = c.checkWithIDs(ctx, command, []Request{{*q}}, "")
+	} else {
+		o.reply, o.err = c.do(ctx, q.commandArgs(command)...)
 	}
-	reply, err := c.do(ctx, q.commandArgs(command)...)
-	return c.handleCheckReply(q, reply, err)
+	r, err := c.handleCheckReply(q, o.reply, o.err)
+	c.finishCheck(&o, r.Allowed, r)
+	return r, err
+}
+
+// finishCheck notes the leases that a retry has acquired, and cancels what a denied or failed check may have charged.
+func (c *Client) finishCheck(o *outcome, allowed bool, each ...Result) {
+	c.retriedLeases.addIfRetried(o, each)
+	if !allowed {
+		c.cancelCheck(o)
+	}
 }
 
 // handleCheckReply converts the reply to a single check into a Result, and updates Stats and the block cache. If
@@ -99,7 +105,7 @@ func (c *Client) limit(ctx context.Context, policy, key string, failMode Mode, o
 			r.fillServerFields(now, m, d.Reason.String(), "")
 			c.counts.countDecision(r.Allowed)
 			c.recordPolicyUse(policy)
-			c.cacheBlockState(policy, key, m, &r)
+			c.cacheBlockState(policy, key, "", m, &r)
 			return r, nil
 		}
 	}
@@ -155,19 +161,15 @@ func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []R
 		return w.runCheck(ctx, c, "LIMITALL", requests)
 	}
 	sentAt := time.Now()
+	var o outcome
 	if c.retry > 0 {
-		o := c.checkWithIDs(ctx, "LIMITALL", requests, "")
-		all, each, err := c.handleLimitAllReply(requests, sentAt, o.reply, o.err)
-		for i := range each {
-			c.retriedLeases.addIfRetried(&o, &requests[i].q, &each[i])
-		}
-		if !all.Allowed {
-			c.cancelCheck(&o)
-		}
-		return all, each, err
+		o = c.checkWithIDs(ctx, "LIMITALL", requests, "")
+	} else {
+		o.reply, o.err = c.do(ctx, buildCheckCommand("LIMITALL", requests)...)
 	}
-	reply, err := c.do(ctx, buildCheckCommand("LIMITALL", requests)...)
-	return c.handleLimitAllReply(requests, sentAt, reply, err)
+	all, each, err := c.handleLimitAllReply(requests, sentAt, o.reply, o.err)
+	c.finishCheck(&o, all.Allowed, each...)
+	return all, each, err
 }
 
 // handleLimitAllReply is like handleCheckReply, for the reply to LIMITALL.
@@ -195,15 +197,12 @@ func (c *Client) handleLimitAllReply(requests []Request, sentAt time.Time, reply
 }
 
 func parseLimitAllReply(requests []Request, reply any, sentAt time.Time) (Result, []Result, error) {
-	rest, n, err := readIntegers(reply, 0, 3)
+	n, err := readIntegers(reply, 0, 3)
 	if err != nil {
 		return Result{}, nil, err
 	}
-	if len(rest) == 0 {
-		return Result{}, nil, errUnexpectedReply
-	}
-	entries, ok := rest[0].([]any)
-	if !ok || len(entries) != len(requests) || len(entries) == 0 || n[1] >= int64(len(requests)) || (n[0] != 1 && n[1] < 0) {
+	entries := fieldAt[[]any](reply, 3)
+	if len(entries) != len(requests) || len(entries) == 0 || n[1] >= int64(len(requests)) || (n[0] != 1 && n[1] < 0) {
 		return Result{}, nil, errUnexpectedReply
 	}
 	each := make([]Result, len(requests))

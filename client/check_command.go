@@ -1,11 +1,13 @@
 package client
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/slot"
 )
 
 // checkParams holds the parameters of one check. It is used both to build the command for the server and to decide the
@@ -100,6 +102,12 @@ func buildCheckCommand(name string, requests []Request) []any {
 		hasID = hasID || q.id != ""
 	}
 	return appendUnlessBlocked(mergeSharedOptions(requests).withoutUnusedTTL(hasID).appendSharedOptions(args), firstAddress(requests))
+}
+
+// spansSlots reports whether the requests' keys are in different hash slots, and so possibly on different shards.
+func spansSlots(requests []Request) bool {
+	first := slot.Of(requests[0].q.counterKey())
+	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.counterKey()) != first })
 }
 
 // mergeSharedOptions returns the longest TTL and the shortest MaxWait of the requests. A negative TTL takes

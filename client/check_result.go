@@ -91,44 +91,22 @@ func longerWait(a, b time.Duration) time.Duration { return time.Duration(max(uin
 // errUnexpectedReply means that the peer is not a stint server, or runs a much later version.
 var errUnexpectedReply = errors.New("client: unexpected reply format; check that the server is stint")
 
-// readIntegers reads n integers from an array reply, starting at offset. It returns the elements that follow them,
-// and the integers.
-func readIntegers(reply any, offset, n int) ([]any, []int64, error) {
-	list, ok := reply.([]any)
-	if !ok || len(list) < offset+n {
-		return nil, nil, errUnexpectedReply
-	}
-	ints := make([]int64, n)
-	for i := range ints {
-		ints[i], ok = list[offset+i].(int64)
-		if !ok {
-			return nil, nil, errUnexpectedReply
-		}
-	}
-	return list[offset+n:], ints, nil
-}
-
 // parseReply parses a decision from an array reply. Starting at offset, the reply has five integers, a reason if
 // the check named a policy, and optionally a lease ID.
 func (q *checkParams) parseReply(reply any, offset int) (Result, error) {
-	rest, n, err := readIntegers(reply, offset, 5)
+	n, err := readIntegers(reply, offset, 5)
 	if err != nil {
 		return Result{}, err
 	}
-	var reason, lease string
+	reason, leaseAt := "", offset+5
 	if q.policy != "" {
-		var ok bool
-		if len(rest) > 0 {
-			reason, ok = rest[0].(string)
-		}
-		if !ok {
+		reason = fieldAt[string](reply, offset+reasonField)
+		if reason == "" {
 			return Result{}, errUnexpectedReply
 		}
-		rest = rest[1:]
+		leaseAt++
 	}
-	if len(rest) > 0 {
-		lease, _ = rest[0].(string) // the field is null if no lease was granted
-	}
+	lease := fieldAt[string](reply, leaseAt) // the field is null if no lease was granted
 	return q.newServerResult((*[5]int64)(n), reason, lease), nil
 }
 

@@ -50,12 +50,7 @@ func (w *waiter) runSingleCheck(ctx context.Context, c *Client, command string, 
 // runCheck is awaitDecision for a check without a reservation, which leaves it to the client to cancel charges.
 func (w *waiter) runCheck(ctx context.Context, c *Client, command string, requests []Request) (Result, []Result, error) {
 	r := w.awaitDecision(ctx, c, command, requests)
-	for i := range r.each {
-		c.retriedLeases.addIfRetried(&r.outcome, &r.outcome.sent[i].q, &r.each[i])
-	}
-	if !r.all.Allowed {
-		c.cancelCheck(&r.outcome)
-	}
+	c.finishCheck(&r.outcome, r.all.Allowed, r.each...)
 	return r.all, r.each, r.err
 }
 

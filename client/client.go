@@ -70,16 +70,10 @@ type Client struct {
 // New returns a client without connecting yet. It returns an error only for invalid options.
 func New(o Options) (*Client, error) {
 	if o.Dial == nil {
-		return newClient(o, new(net.Dialer).DialContext)
-	}
-	if len(o.Addrs) == 0 {
+		o.Dial = new(net.Dialer).DialContext
+	} else if len(o.Addrs) == 0 {
 		o.Addrs = []string{"localhost:6390"}
 	}
-	return newClient(o, o.Dial)
-}
-
-// newClient is like New, but takes the dial function as a parameter.
-func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 	minFailureWait := cmp.Or(o.Timeout/2, defaultMinFailureWait)
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -122,7 +116,7 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 	}
 	c.learner = c.newPolicyLearner()
 	c.setMiddlewareHooks()
-	c.addNodes(&o, dial)
+	c.addNodes(&o)
 	c.failedAt = make([]atomic.Int64, len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
 		c.loans = borrow.New(c.sendBorrowCommands)
@@ -131,13 +125,13 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 }
 
 // addNodes makes a link for Options.Redis, or one for each of Options.Addrs.
-func (c *Client) addNodes(o *Options, dial conn.DialFunc) {
+func (c *Client) addNodes(o *Options) {
 	if o.Redis != nil {
 		c.nodes = append(c.nodes, conn.WrapRedis(o.Redis))
 		return
 	}
 	c.dialer = conn.NewDialer(c.running, conn.Config{
-		Dial:     dial,
+		Dial:     o.Dial,
 		TLS:      o.TLS,
 		Username: o.Username,
 		Password: o.Password,

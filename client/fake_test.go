@@ -229,7 +229,8 @@ func bubbleWithRetries(t *testing.T, o Options, answer func([]string) any, test 
 		if o.Addrs == nil {
 			o.Addrs = []string{"server:1"}
 		}
-		c, err := newClient(o, f.dialNetwork)
+		o.Dial = f.dialNetwork
+		c, err := New(o)
 		if err != nil {
 			t.Fatal(err)
 		}

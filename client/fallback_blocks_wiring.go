@@ -8,32 +8,21 @@ import (
 	"github.com/stint-dev/stint/engine/share"
 )
 
-// cacheBlockState records whether the server's result shows a key as blocked or banned, so that the client can
-// still deny the key during an outage.
-func (c *Client) cacheBlockState(policy, key string, mode limit.Mode, r *Result) {
-	if policy != "" && mode != limit.Force && c.mayChangeBlockCache(r) {
-		c.updateBlockCache(policy, key, "", r)
-	}
-}
-
-// cacheBlockStateForCheck is like cacheBlockState, but also handles a block of the check's client address.
+// cacheBlockStateForCheck is cacheBlockState for a check's parameters. It skips a block of which CHECK does not say
+// whether it is on the key or the address. Otherwise a blocked address could lock out any key during an outage.
 func (c *Client) cacheBlockStateForCheck(q *checkParams, r *Result) {
-	if q.policy == "" || q.mode == limit.Force || !c.mayChangeBlockCache(r) {
-		return
+	if !q.blockIsAmbiguous {
+		c.cacheBlockState(q.policy, q.key, q.address, q.mode, r)
 	}
-	if q.blockIsAmbiguous {
-		// Do not cache this block, because CHECK does not say whether it is on the key or the address. Otherwise a
-		// blocked address could lock out any key during an outage.
-		return
-	}
-	c.updateBlockCache(q.policy, q.key, q.address, r)
 }
 
-func (c *Client) mayChangeBlockCache(r *Result) bool {
-	return !c.denials.Empty() || r.Reason == "blocked" || r.Reason == "banned"
-}
-
-func (c *Client) updateBlockCache(policy, key, address string, r *Result) {
+// cacheBlockState records whether the server's result shows a key as blocked or banned, or an address as blocked, so
+// that the client can still deny either during an outage. address may be empty.
+func (c *Client) cacheBlockState(policy, key, address string, mode limit.Mode, r *Result) {
+	mayChangeCache := !c.denials.Empty() || r.Reason == "blocked" || r.Reason == "banned"
+	if policy == "" || mode == limit.Force || !mayChangeCache {
+		return
+	}
 	reason, waitMs := r.Reason, r.RetryAfter.Milliseconds()
 	if r.byAddress {
 		reason = reasonAddress
@@ -50,7 +39,7 @@ func (c *Client) updateBlockCache(policy, key, address string, r *Result) {
 // enforce it. A cached denial with another reason stays.
 func (c *Client) dropCachedDenial(policy, key, reason string) {
 	if r, ok := c.findCachedBlock(&checkParams{policy: policy, key: key}); ok && r.Reason == reason {
-		c.cacheBlockState(policy, key, limit.Consume, &Result{Reason: "ok"})
+		c.cacheBlockState(policy, key, "", limit.Consume, &Result{Reason: "ok"})
 	}
 }
 

@@ -79,12 +79,7 @@ func isClosedMode(mode string) bool { return mode == "closed" || mode == "local"
 
 // decodeFailureModeProbe reads the reply of CHECK WITH MODES for one limit. The mode is "" if the node does not know the policy yet.
 func decodeFailureModeProbe(policyRef string, value any) (mode, reason string, err error) {
-	fields, _ := value.([]any)
-	if len(fields) < 6 {
-		return "", "", errUnexpectedReply
-	}
-	rows, _ := fields[4].([]any)
-	modes, _ := fields[5].([]any)
+	rows, modes := fieldAt[[]any](value, 4), fieldAt[[]any](value, 5)
 	if len(rows) != 1 || len(modes) != 1 {
 		return "", "", errUnexpectedReply
 	}

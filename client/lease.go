@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // Acquire requests a lease under a concurrency limit, which bounds the units held at one time. Unless Renew or Hold
@@ -86,10 +86,15 @@ type retriedLeases struct {
 	set map[leaseName]struct{}
 }
 
-// addIfRetried adds the lease in r if its ID is client-generated and an earlier attempt had an unknown outcome.
-func (l *retriedLeases) addIfRetried(o *outcome, q *checkParams, r *Result) {
-	if o.unknown && o.err == nil && r.Lease != "" && (q.id == "" || q.randomID) {
-		l.add(leaseName{string(q.counterKey()), r.Lease})
+// addIfRetried adds a check's leases whose ID is client-generated, if an earlier attempt had an unknown outcome.
+func (l *retriedLeases) addIfRetried(o *outcome, each []Result) {
+	if !o.unknown || o.err != nil {
+		return
+	}
+	for i := range each {
+		if q := &o.sent[i].q; each[i].Lease != "" && (q.id == "" || q.randomID) {
+			l.add(leaseName{string(q.counterKey()), each[i].Lease})
+		}
 	}
 }
 
@@ -125,7 +130,7 @@ func (c *Client) releaseOnServer(ctx context.Context, send leaseSender, key, lea
 		if err == nil {
 			return ok, nil
 		}
-		if _, replied := errors.AsType[redis.Error](err); !replied || errors.Is(err, ErrUnavailable) {
+		if !reply.IsError(err) || errors.Is(err, ErrUnavailable) {
 			c.retriedLeases.add(name) // restore the entry, in case the caller retries Release
 			return false, err
 		}

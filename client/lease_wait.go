@@ -202,7 +202,9 @@ func (r *slotRequest) applyCheckReply(ctx context.Context, check *slotCheck, q *
 		if check.tookLast {
 			c.streaks.recordLastSlotTaken(r.name)
 		}
-		c.retriedLeases.addIfRetried(o, q, &result)
+		if o.unknown {
+			c.retriedLeases.add(check.leaseName)
+		}
 	case result.Allowed && !isLeaseReply(o.reply):
 		// Cancel the charge before returning, because a program may exit on this error.
 		cancelled := c.attempt(context.WithoutCancel(ctx), []any{"SETTLE", check.key, check.id, 0})

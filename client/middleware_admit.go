@@ -11,7 +11,6 @@ import (
 	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/client/internal/conn"
-	"github.com/stint-dev/stint/engine/slot"
 )
 
 // hookHolder is an alias, so that the field that Client embeds is unexported.
@@ -113,16 +112,19 @@ func (c *Client) buildAdmissionRequests(limits []admit.Limit) (command string, r
 }
 
 func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all Result, each []Result, err error) {
-	switch l := &limits[0]; {
-	case len(limits) > 1 || l.Running:
+	l := &limits[0]
+	if len(limits) > 1 || l.Running {
 		_, requests, _ := c.buildAdmissionRequests(limits)
 		return c.LimitAll(ctx, requests...)
-	case l.Address != "" && c.direct != nil:
-		all, err = c.limitUnlessBlocked(ctx, l)
-	case l.Cost == 1: // omit the default cost, because Options.Direct is faster without options
-		all, err = c.limit(ctx, l.Policy, l.Key, c.middlewareMode(l.Fail), nil)
-	default:
-		all, err = c.limit(ctx, l.Policy, l.Key, c.middlewareMode(l.Fail), []Option{Cost(l.Cost)})
+	}
+	var options []Option
+	if l.Cost != 1 { // Options.Direct is faster without options
+		options = []Option{Cost(l.Cost)}
+	}
+	if l.Address != "" && c.direct != nil {
+		all, err = c.limitUnlessBlocked(ctx, l, options)
+	} else {
+		all, err = c.limit(ctx, l.Policy, l.Key, c.middlewareMode(l.Fail), options)
 	}
 	if err != nil {
 		return Result{}, nil, err
@@ -132,17 +134,14 @@ func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all 
 
 // limitUnlessBlocked is like Limit, but also checks whether the client address is blocked. It skips the fast path
 // of Options.Direct, which does not support addresses.
-func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result, error) {
+func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit, options []Option) (Result, error) {
 	q := checkParams{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost, failMode: c.middlewareMode(l.Fail)}
 	if c.loans != nil {
 		if _, each := c.tryLimitAllFromLoans(ctx, []Request{{q}}); each != nil {
 			return each[0], nil
 		}
 	}
-	if l.Cost == 1 {
-		return c.runCheck(ctx, "LIMIT", &q, nil)
-	}
-	return c.runCheck(ctx, "LIMIT", &q, []Option{Cost(l.Cost)})
+	return c.runCheck(ctx, "LIMIT", &q, options)
 }
 
 func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
@@ -176,14 +175,6 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 		c.cancelCheck(&o)
 		return all, each, c.localLeaseReleaser(&o, limits, each), err
 	}
-	for i := range each {
-		c.retriedLeases.addIfRetried(&o, &requests[i].q, &each[i])
-	}
+	c.retriedLeases.addIfRetried(&o, each)
 	return all, each, c.unrenewedLeaseReleaser(&o, limits, each), err
-}
-
-// spansSlots reports whether the requests' keys are in different hash slots, and so possibly on different shards.
-func spansSlots(requests []Request) bool {
-	first := slot.Of(requests[0].q.counterKey())
-	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.counterKey()) != first })
 }

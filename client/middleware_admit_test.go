@@ -202,12 +202,12 @@ func TestALocalShareIsSpentDespiteTheBreakerAndDeadNodes(t *testing.T) {
 			const share = 20
 			replies := slices.Repeat([]any{noQuorum}, share)
 			f := newFake(t, inTurn(append(replies, checkReply(429, "{}", limitRow(0, "local"), limitRow(1, "error")))...))
-			c, err := newClient(Options{Addrs: addrs, Mode: Open, Retry: -1}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := New(Options{Addrs: addrs, Mode: Open, Retry: -1, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if addr != "up:1" {
 					return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 				}
 				return f.dial(ctx, network, addr)
-			})
+			}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -121,10 +121,7 @@ func (o *outcome) decodeCHECK() error {
 	return nil
 }
 
-func rowDenies(row any) bool {
-	_, allowed, err := readIntegers(row, 1, 1)
-	return err == nil && allowed[0] == 0
-}
+func rowDenies(row any) bool { return fieldAt[any](row, 1) == int64(0) }
 
 // isOverruled reports whether a cached block has replaced a row of the server's failure mode, which outdates the server's
 // response.

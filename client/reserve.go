@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/slot"
 )
 
 // reservationTTL is the default TTL of a reservation's receipts. It can be generous, because the server evicts
@@ -196,7 +195,7 @@ func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) sett
 			return stateAbsent
 		case r.Allowed:
 			return stateUncharged
-		case errors.Is(o.err, ErrOOM) && r.bill.spansSlots():
+		case errors.Is(o.err, ErrOOM) && spansSlots(o.sent):
 			return stateRaced
 		}
 		return stateAbsent
@@ -215,16 +214,10 @@ func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) sett
 	case slices.Contains(rows[i].([]any), "repeat"): // Result.Reason would hide "repeat" for a random ID
 		// This limit was charged before another shard denied the request.
 		return stateMaybeCharged
-	case own.Allowed && isLeaseReply(rows[i]) && r.bill.spansSlots():
+	case own.Allowed && isLeaseReply(rows[i]) && spansSlots(o.sent):
 		return stateRaced
 	}
 	return stateAbsent
-}
-
-// spansSlots reports whether the keys can be on different shards.
-func (b *settlementSet) spansSlots() bool {
-	first := slot.Of([]byte(b.settlements[0].name))
-	return slices.ContainsFunc(b.settlements[1:], func(s settlement) bool { return slot.Of([]byte(s.name)) != first })
 }
 
 // Settle sets the final costs, one for each request, in order. A cost below the estimate refunds the difference,

@@ -21,7 +21,7 @@ type breaker struct {
 	maxFailures int
 	pause       time.Duration
 	mode        Mode
-	onChange    func(Change) // may be nil
+	onChange    func(Change)
 
 	failing   atomic.Bool // mirrors failures > 0, so that successful calls can skip the lock
 	failsOpen atomic.Bool // the client's mode or a middleware can allow a request that has no decision
@@ -116,13 +116,11 @@ func (b *breaker) notifyChanges() {
 	for len(b.changes) > 0 {
 		change := b.changes[0]
 		b.changes = b.changes[1:]
-		if b.onChange != nil {
-			b.mu.Unlock()
-			func() {
-				defer b.mu.Lock()
-				b.onChange(change)
-			}()
-		}
+		b.mu.Unlock()
+		func() {
+			defer b.mu.Lock()
+			b.onChange(change)
+		}()
 	}
 }
 

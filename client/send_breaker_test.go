@@ -130,13 +130,13 @@ func TestOnChangeMayAsk(t *testing.T) {
 		f := newFake(t, always(silence{}))
 		var c *Client
 		told := 0
-		c, err := newClient(Options{Addrs: []string{"a:1"}, Mode: Open, Failures: 1, OnChange: func(change Change) {
+		c, err := New(Options{Addrs: []string{"a:1"}, Dial: f.dial, Mode: Open, Failures: 1, OnChange: func(change Change) {
 			told++
 			if r, err := throttle(t, c); change.Active && (err != nil || r.Reason != "open") {
 				t.Errorf("got %+v, %v", r, err)
 			}
 			panic("the callback")
-		}}, f.dial)
+		}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,9 +16,9 @@ func TestAnotherNodeIsAsked(t *testing.T) {
 		nodes := map[string]*fake{
 			"a:1": newFake(t, always(failure("CLUSTERDOWN no leader"))), "b:1": newFake(t, always(yes)),
 		}
-		c, err := newClient(Options{Addrs: []string{"a:1", "b:1"}, Retry: -1}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := New(Options{Addrs: []string{"a:1", "b:1"}, Retry: -1, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return nodes[addr].dial(ctx, network, addr)
-		})
+		}})
 		if err != nil {
 			t.Fatal(err)
 		}

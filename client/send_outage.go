@@ -101,9 +101,6 @@ func (s *shardOutages) recordDecision(shard string) {
 	delete(s.clocks, shard)
 }
 
-// reasonField is the reason's index in a reply to LIMIT. A row begins with one more field, the policy.
-const reasonField = 5
-
 // canReplyWithoutQuorum reports whether a node that decides nothing could have sent this reply to a check.
 func canReplyWithoutQuorum(command, value any) bool {
 	isUndecidedRow := func(row any) bool { return isQuorumlessReason(fieldAt[string](row, 1+reasonField)) }
@@ -125,12 +122,4 @@ func isQuorumlessReason(reason string) bool {
 		return true
 	}
 	return isFailureModeReason(reason)
-}
-
-// fieldAt returns field i of an array reply, or the zero value if the reply has no such field of that type.
-func fieldAt[T any](value any, i int) (field T) {
-	if fields, _ := value.([]any); i < len(fields) {
-		field, _ = fields[i].(T)
-	}
-	return field
 }

@@ -237,9 +237,10 @@ func bubbleWithNodes(t *testing.T, o Options, answers []func([]string) any, test
 			nodes = append(nodes, newFake(t, answer))
 			o.Addrs = append(o.Addrs, string(rune('a'+i))+":1")
 		}
-		c, err := newClient(o, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return nodes[addr[0]-'a'].dialNetwork(ctx, network, addr)
-		})
+		}
+		c, err := New(o)
 		if err != nil {
 			t.Fatal(err)
 		}

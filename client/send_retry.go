@@ -165,12 +165,8 @@ func (c *Client) doWithRetries(ctx context.Context, window time.Duration, args .
 }
 
 // doIdempotent sends a command that is safe to resend without a request ID, and retries it under Options.Retry.
-func (c *Client) doIdempotent(ctx context.Context, args ...any) (o outcome) {
-	if c.retry > 0 {
-		return c.doWithRetries(ctx, c.retry, args...)
-	}
-	o.reply, o.err = c.do(ctx, args...)
-	return o
+func (c *Client) doIdempotent(ctx context.Context, args ...any) outcome {
+	return c.doWithRetries(ctx, c.retry, args...)
 }
 
 // retryWindow returns how long a request may be retried: Options.Retry, but at most half of the receipt's TTL. The
@@ -206,8 +202,8 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 		expiry.latest = expiry.earliest
 	}
 	o.sent, o.sentAt, o.expiry = requests, sentAt, expiry
-	if fields, _ := o.reply.([]any); command == "LIMITALL" && len(fields) > 3 {
-		o.rows, _ = fields[3].([]any)
+	if command == "LIMITALL" {
+		o.rows = fieldAt[[]any](o.reply, 3)
 	}
 	return o
 }

@@ -57,7 +57,7 @@ func (discardingConn) Write(b []byte) (int, error) { return len(b), nil }
 
 func TestEachStageWaitsForTimeout(t *testing.T) {
 	stages := map[string]struct {
-		dial conn.DialFunc
+		dial func(context.Context, string, string) (net.Conn, error)
 		tls  *tls.Config
 	}{
 		"dial":  {dial: dialDeadHost},

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client/internal/conn"
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 const (
@@ -268,8 +269,7 @@ func isRecoverable(err error) bool { return errors.Is(err, ErrUnavailable) || er
 // failedByShutdown reports whether the last attempt of s failed because the client is closed or its embedded server
 // has stopped.
 func (c *Client) failedByShutdown(s *settlement) bool {
-	_, replied := errors.AsType[redis.Error](s.err)
-	return errors.Is(s.err, ErrUnavailable) && !replied && !c.isRetryable(s.err)
+	return errors.Is(s.err, ErrUnavailable) && !reply.IsError(s.err) && !c.isRetryable(s.err)
 }
 
 // settlementHeap implements heap.Interface. Its root is the settlement that a full queue drops.

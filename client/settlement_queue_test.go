@@ -435,9 +435,9 @@ func TestADenialByAFailureModeIsCancelledIfAnotherNodeMayHaveCharged(t *testing.
 			"cut:1":    newFake(t, always([]any{"CLUSTERDOWN no leader", limitRow(0, "closed")[1:]})),
 			"leader:1": newFake(t, inTurn(hangUp{}, failure(conflicts[0]), 1)),
 		}
-		c, err := newClient(Options{Addrs: []string{"cut:1", "leader:1"}, Retry: -1}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := New(Options{Addrs: []string{"cut:1", "leader:1"}, Retry: -1, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return nodes[addr].dial(ctx, network, addr)
-		})
+		}})
 		if err != nil {
 			t.Fatal(err)
 		}

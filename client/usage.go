@@ -50,27 +50,20 @@ func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error
 	}
 	periods := make([]Period, len(rows))
 	for i, row := range rows {
-		rest, n, err := readIntegers(row, 1, 6)
-		if err != nil {
-			return nil, err
-		}
-		date, ok := row.([]any)[0].(string)
-		if !ok {
+		n, err := readIntegers(row, 1, 6)
+		date := fieldAt[string](row, 0)
+		if err != nil || date == "" {
 			return nil, errUnexpectedReply
 		}
-		periods[i] = Period{
+		p := &periods[i]
+		*p = Period{
 			Date: date, Start: time.UnixMilli(n[0]).UTC(),
 			Used: n[2], Limit: n[3], Remaining: n[4], Exempt: n[5],
+			Granted: fieldAt[int64](row, 7), Overage: fieldAt[int64](row, 8), Kept: fieldAt[int64](row, 10),
 		}
+		p.Settled, p.SettledKnown = fieldAt[any](row, 9).(int64)
 		if n[1] >= 0 {
-			periods[i].End = time.UnixMilli(n[1]).UTC()
-		}
-		if len(rest) >= 4 {
-			p := &periods[i]
-			p.Granted, _ = rest[0].(int64)
-			p.Overage, _ = rest[1].(int64)
-			p.Settled, p.SettledKnown = rest[2].(int64)
-			p.Kept, _ = rest[3].(int64)
+			p.End = time.UnixMilli(n[1]).UTC()
 		}
 	}
 	return periods, nil

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	algorithm "github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -46,9 +47,6 @@ func beginsWithAlgorithm(text string) bool {
 	return hasColon && slices.ContainsFunc(policy.Algorithms(), func(a policy.Keyword) bool { return strings.EqualFold(a.Word, word) })
 }
 
-// maxLogLimit is the highest limit for which WINDOW chooses a sliding log.
-const maxLogLimit = 1000
-
 // inlineLimitForRate returns the inline limit for a rate as other limiters write it, such as 3/minute or 100 per 15
 // minutes. It returns "" for any other text.
 func inlineLimitForRate(text string) string {
@@ -58,11 +56,9 @@ func inlineLimitForRate(text string) string {
 		return ""
 	}
 	count, period, unit := match[1], cmp.Or(match[2], "1"), match[3][:1]
-	algorithm := "sliding-log"
-	if n, err := strconv.Atoi(count); err != nil || n > maxLogLimit {
-		algorithm = "sliding-window"
-	}
-	return algorithm + ":" + count + ":" + period + unit
+	n, _ := strconv.ParseInt(count, 10, 64) // the maximum if count is too large
+	kind := algorithm.WindowLimit{Limit: n}.DefaultKind()
+	return policy.AlgorithmOf(kind).Word + ":" + count + ":" + period + unit
 }
 
 // policyFor returns the policy to check for a request, with the tier that the option Tier chooses.

@@ -29,12 +29,9 @@ func countSpareConns() int { return 10 * runtime.GOMAXPROCS(0) }
 // PoolSize returns the maximum number of connections to one node.
 func PoolSize() int { return batcherConns + countSpareConns() }
 
-// DialFunc opens a connection, as net.Dialer.DialContext does.
-type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
-
 // Config holds the settings that all nodes have in common.
 type Config struct {
-	Dial     DialFunc
+	Dial     func(ctx context.Context, network, addr string) (net.Conn, error)
 	TLS      *tls.Config // nil: no TLS
 	Username string
 	Password string

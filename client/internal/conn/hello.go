@@ -2,7 +2,6 @@ package conn
 
 import (
 	"context"
-	"errors"
 	"net"
 
 	"github.com/redis/go-redis/v9"
@@ -42,7 +41,7 @@ func (helloHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proce
 // rejection is ignored, because the first call reports more clearly that the server is not stint.
 func enableFallbackMarks(ctx context.Context, conn *redis.Conn) error {
 	err := conn.Process(ctx, redis.NewCmd(ctx, "HELLO", 3, "FALLBACK"))
-	if _, rejected := errors.AsType[redis.Error](err); rejected {
+	if reply.IsError(err) {
 		return nil
 	}
 	return err
