@@ -61,7 +61,7 @@ func TestAWriteThatWasEndedGoesOnWithoutLoss(t *testing.T) {
 			}
 			got <- all
 		}()
-		c := newTLSServerConn(cut, a.load(nil).active().config)
+		c := newTLSServerConn(cut, a.load(nil).Config())
 		if err := handshake(c, patience); err != nil {
 			t.Fatal(err)
 		}
