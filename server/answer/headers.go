@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Fields says which header fields tell callers about their limits. The zero value sends none.
@@ -145,7 +145,7 @@ func (r *Renderer) bufferHeaderText(s string) []byte {
 
 // bufferHeaderInt formats n, capped at maxInteger, into the reusable buffer for header values, and returns the buffer.
 func (r *Renderer) bufferHeaderInt(n int64) []byte {
-	r.value = format.AppendInt(r.value[:0], min(n, maxInteger))
+	r.value = strconv.AppendInt(r.value[:0], min(n, maxInteger), 10)
 	return r.value
 }
 
@@ -185,7 +185,7 @@ func appendListMember(b, name []byte) []byte {
 }
 
 func appendParameter(b []byte, name byte, value int64) []byte {
-	return format.AppendInt(append(b, ';', name, '='), min(value, maxInteger))
+	return strconv.AppendInt(append(b, ';', name, '='), min(value, maxInteger), 10)
 }
 
 // neverRenews reports whether l is a lifetime quota with no reset time to report. A lifetime quota does have one

@@ -2,6 +2,7 @@ package answer
 
 import (
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/stint-dev/stint/server/internal/format"
@@ -64,7 +65,7 @@ func (r *Renderer) AppendProblem(dst []byte, d *Decision, status int) []byte {
 	problem := d.denialKind()
 	dst = append(append(dst, `{"type":"https://iana.org/assignments/http-problem-types#`...), problem.kind...)
 	dst = append(append(dst, `","title":"`...), problem.title...)
-	dst = format.AppendInt(append(dst, `","status":`...), int64(status))
+	dst = strconv.AppendInt(append(dst, `","status":`...), int64(status), 10)
 	dst = append(append(dst, `,"detail":"`...), problem.detail...)
 	dst = append(appendRetryAdvice(append(dst, ' '), d.Wait), '"')
 	violated := 0
@@ -103,7 +104,7 @@ func appendRetryAdvice(dst []byte, wait time.Duration) []byte {
 			break
 		}
 	}
-	dst = format.AppendInt(append(dst, "Try again in "...), n)
+	dst = strconv.AppendInt(append(dst, "Try again in "...), n, 10)
 	dst = append(append(dst, ' '), unit...)
 	if n != 1 {
 		dst = append(dst, 's')

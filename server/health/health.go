@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Thresholds for reporting a problem.
@@ -116,9 +117,9 @@ func (c *checker) checkDisk() {
 	}
 	switch failing := c.Number("flush_failing"); {
 	case failing > 0:
-		c.addCritical("flush", "The state cannot be written", "%s failed, and a %s loses all changes of the last %s. The last error: %s", formatCount(failing, "attempt has", "attempts in a row have"), crash, unsaved, c.Info["flush_last_error"])
+		c.addCritical("flush", "The state cannot be written", "%s failed, and a %s loses all changes of the last %s. The last error: %s", format.Count(failing, "attempt has", "attempts in a row have"), crash, unsaved, c.Info["flush_last_error"])
 	case c.Info["durability"] != "none" && changes > 0 && unsaved > max(minUnflushedAge, maxUnflushedIntervals*c.Span("flush_interval_ms", time.Millisecond)):
-		subject := formatCount(changes, "change is", "changes are")
+		subject := format.Count(changes, "change is", "changes are")
 		them := "them"
 		if changes == 1 {
 			them = "it"
@@ -129,7 +130,7 @@ func (c *checker) checkDisk() {
 		c.addWarning("journal", "The journal has stopped or is too slow", "A crash can lose the changes since the last flush, %s ago. The last error: %s", unsaved, c.Info["journal_last_error"])
 	}
 	if n := c.Number("raft_snapshots_failing"); n > 0 {
-		c.addWarning("snapshot", "Snapshots fail", "%s failed, so the Raft log keeps growing. The log of the server says why", formatCount(n, "has", "in a row have"))
+		c.addWarning("snapshot", "Snapshots fail", "%s failed, so the Raft log keeps growing. The log of the server says why", format.Count(n, "has", "in a row have"))
 	}
 }
 
@@ -162,7 +163,7 @@ func (c *checker) checkReceipts() {
 	switch {
 	case last > 0 && time.UnixMicro(c.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
 		c.addWarning("receipts", "Receipts of request IDs were evicted", "%d open and %s so far, so "+effect,
-			c.Number("receipts_evicted_open"), formatCount(c.Number("receipts_evicted_settled"), "settled receipt", "settled receipts"))
+			c.Number("receipts_evicted_open"), format.Count(c.Number("receipts_evicted_settled"), "settled receipt", "settled receipts"))
 	case capacity > 0 && used > capacity/100*fullPercent:
 		c.addWarning("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(capacity))
 	}
@@ -345,12 +346,4 @@ func parseKeyValuePairs(line string) map[string]string {
 		fields[name] = value
 	}
 	return fields
-}
-
-// formatCount formats n with the words that agree with it, as in "1 change is" or "2 changes are".
-func formatCount(n int64, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }

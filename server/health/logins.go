@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // RejectedLogins counts the last minute's rejected logins of one user. It is no Problem, because anybody who reaches a
@@ -28,12 +29,12 @@ func (i Info) RejectedLogins() (all []RejectedLogins) {
 
 // String is the count as one sentence.
 func (r RejectedLogins) String() string {
-	text := formatCount(r.Count, "login", "logins")
+	text := format.Count(r.Count, "login", "logins")
 	switch r.Kind {
 	case store.LoginOfUser:
 		text += " of user " + r.User
 	case store.LoginByToken:
-		text = formatCount(r.Count, "HTTP or gRPC request", "HTTP or gRPC requests") + " with a wrong token"
+		text = format.Count(r.Count, "HTTP or gRPC request", "HTTP or gRPC requests") + " with a wrong token"
 	default:
 		text += " with an unknown user name"
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Rule specifies an override to set on a key.
@@ -138,7 +139,7 @@ func (k *keyInspector) savedUsageNote() string {
 	if saved <= 0 {
 		return ""
 	}
-	return " This also resets the saved usage of the key's previous calendar quota, which is " + formatNumber(saved) + "."
+	return " This also resets the saved usage of the key's previous calendar quota, which is " + format.Number(saved) + "."
 }
 
 // offerUnblock offers to end the key's block or ban, which cause names. If the key is also over its limit, it
@@ -194,7 +195,7 @@ func (k *keyInspector) offerRaise() {
 	case k.hasTemporaryFactor(factor):
 		more = "the tenfold limit that it has already"
 	case k.TierUnknown, changes > 0 && changes < 12*hourMs:
-		more = formatNumber(factor) + " times its limit"
+		more = format.Number(factor) + " times its limit"
 	case also == "" && suffices && !k.deniedByLoans:
 		also = " It keeps its usage, and may go on immediately."
 	}

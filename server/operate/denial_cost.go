@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // A report's verdict is for a request of one unit. A key with 30 units left is allowed, although its requests
@@ -83,7 +84,7 @@ func (k *keyInspector) describeUnaffordableCost() string {
 	case d.wait < 0:
 		outcome = "which is more than the whole limit: it can never pass"
 	}
-	return fmt.Sprintf("%s cost %s, %s.", which, formatNumber(d.cost), outcome)
+	return fmt.Sprintf("%s cost %s, %s.", which, format.Number(d.cost), outcome)
 }
 
 // wasDeniedForUnknownExcess reports whether a request has just been denied for costing more than the whole limit,
@@ -112,9 +113,9 @@ func (r denialMinute) describeCost() string {
 	case r.cost <= 1:
 		return ""
 	case r.count == 1:
-		return " at a cost of " + formatNumber(r.cost)
+		return " at a cost of " + format.Number(r.cost)
 	}
-	return ", the last at a cost of " + formatNumber(r.cost)
+	return ", the last at a cost of " + format.Number(r.cost)
 }
 
 // UnaffordableText returns a phrase such as "too little left for a cost of 50" for a key that passes only cheaper
@@ -123,5 +124,5 @@ func (k *Key) UnaffordableText() string {
 	if !k.Allowed || k.UnaffordableCost == 0 {
 		return ""
 	}
-	return "too little left for a cost of " + formatNumber(k.UnaffordableCost)
+	return "too little left for a cost of " + format.Number(k.UnaffordableCost)
 }

@@ -6,17 +6,18 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // describe returns the limit in English, such as "a burst of 20, then 100 a minute".
 func (s limitSpec) describe() string {
-	n := formatNumber(s.limit())
+	n := format.Number(s.limit())
 	count, ms := s.rate()
 	switch s.algorithm {
 	case "token-bucket":
-		return fmt.Sprintf("a burst of %s, then %s %s", n, formatNumber(count), formatRatePeriod(ms))
+		return fmt.Sprintf("a burst of %s, then %s %s", n, format.Number(count), formatRatePeriod(ms))
 	case "leaky-bucket":
-		return fmt.Sprintf("%s %s, evenly spaced, and up to %s waiting", formatNumber(count), formatRatePeriod(ms), n)
+		return fmt.Sprintf("%s %s, evenly spaced, and up to %s waiting", format.Number(count), formatRatePeriod(ms), n)
 	case "sliding-log":
 		return fmt.Sprintf("%s in any %s", n, strings.TrimPrefix(strings.TrimPrefix(formatPeriod(ms), "a "), "an "))
 	case "concurrency":
@@ -88,27 +89,27 @@ func (k *keyInspector) explainDecision() {
 	case "ok":
 		switch {
 		case k.cap == policy.NoCap:
-			say("Its tier is unlimited. It has used %s.", formatNumber(k.stored.number("used")))
+			say("Its tier is unlimited. It has used %s.", format.Number(k.stored.number("used")))
 		case k.cap == policy.SoftCap && k.debt > 0:
-			say("It has used %s more than its limit of %s.", formatNumber(k.debt), formatNumber(k.Limit))
+			say("It has used %s more than its limit of %s.", format.Number(k.debt), format.Number(k.Limit))
 		case k.isPrepaid():
-			say("Its balance is %s.", formatNumber(k.Remaining))
+			say("Its balance is %s.", format.Number(k.Remaining))
 		case k.Remaining < k.Limit:
 			are := "are"
 			if k.Remaining == 1 {
 				are = "is"
 			}
-			say("%s of %s %s left.", formatNumber(k.Remaining), formatNumber(k.Limit), are)
+			say("%s of %s %s left.", format.Number(k.Remaining), format.Number(k.Limit), are)
 		case k.isMultiCallerNetwork() && !k.hasActivity():
 			say("The network is not blocked; its callers are counted separately.")
 		case k.recentlyChecked && k.Limit == 1:
 			say("The only unit is left: its earlier requests no longer count.")
 		case k.recentlyChecked:
-			say("All %s are left: its earlier requests no longer count.", formatNumber(k.Limit))
+			say("All %s are left: its earlier requests no longer count.", format.Number(k.Limit))
 		case k.Limit == 1:
 			say("%s: the only unit is left.", nothingUsed)
 		default:
-			say("%s: all %s are left.", nothingUsed, formatNumber(k.Limit))
+			say("%s: all %s are left.", nothingUsed, format.Number(k.Limit))
 		}
 		if k.cap == policy.SoftCap {
 			say("Its tier is soft, so usage beyond the limit is allowed as overage.")
@@ -207,7 +208,7 @@ func (k *keyInspector) explainBan(say func(string, ...any)) {
 	say("Denied %s within %s, so policy %s banned it for %s.", formatOccurrences(before), formatPeriod(parsePeriodMs(args[1])), k.Policy, formatPeriod(length))
 	// The minute in which the ban began also includes the denials that triggered the ban, so subtract those.
 	if more := k.countDenialsSince(k.TimeMs+k.state.number("banned_ms")-length-minuteMs) - before; more > 0 {
-		say("It has sent at least %s since: the caller ignores the wait it is told.", formatCount(more, "more request", "more requests"))
+		say("It has sent at least %s since: the caller ignores the wait it is told.", format.Count(more, "more request", "more requests"))
 	}
 }
 
@@ -220,23 +221,23 @@ func (k *keyInspector) explainQuota(say func(string, ...any)) {
 		return
 	}
 	if fitting := k.findTiersCoveringUsage(); len(fitting) > 0 {
-		say("It has used %s more than the limit of its last check, %s, but passes under %s.", formatNumber(k.debt), formatNumber(k.Limit), describeTiers(fitting))
+		say("It has used %s more than the limit of its last check, %s, but passes under %s.", format.Number(k.debt), format.Number(k.Limit), describeTiers(fitting))
 		say("stint does not know which tier its next check will name.")
 		if !k.spec.isLifetime() {
 			return
 		}
 	}
 	if k.spec.isLifetime() {
-		say("Its balance is %s. It never renews: a grant raises it.", formatNumber(-k.owed))
+		say("Its balance is %s. It never renews: a grant raises it.", format.Number(-k.owed))
 		return
 	}
 	if k.isPrepaid() {
-		say("Its balance is %s. Its allowance is 0, so it can spend only grants.", formatNumber(-k.owed))
+		say("Its balance is %s. Its allowance is 0, so it can spend only grants.", format.Number(-k.owed))
 		return
 	}
-	n := formatNumber(k.Limit)
+	n := format.Number(k.Limit)
 	if k.debt > 0 {
-		say("It has used %s more than its limit of %s.", formatNumber(k.debt), n)
+		say("It has used %s more than its limit of %s.", format.Number(k.debt), n)
 		return
 	}
 	all, are, leases := "All "+n, "are", "All "+n+" leases are"
@@ -254,7 +255,7 @@ func (k *keyInspector) explainQuota(say func(string, ...any)) {
 		if each := ms / max(count, 1); each > 0 {
 			say("One more passes every %s.", formatInterval(each))
 		} else {
-			say("%s come back %s.", formatNumber(count), formatRatePeriod(ms))
+			say("%s come back %s.", format.Number(count), formatRatePeriod(ms))
 		}
 	case "fixed-window":
 		say("%s for %s %s used. Then the count resets.", all, formatPeriod(ms), are)

@@ -2,26 +2,10 @@ package operate
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
+
+	"github.com/stint-dev/stint/server/internal/format"
 )
-
-// formatNumber formats n with thousands separators, as in 24,180.
-func formatNumber(n int64) string {
-	text := strconv.FormatInt(n, 10)
-	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
-}
-
-// formatCount formats n with the words that agree with it, as in "1 element" or "2 elements".
-func formatCount(n int64, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return formatNumber(n) + " " + many
-}
 
 // formatOccurrences returns "once", "twice" or "n times".
 func formatOccurrences(n int64) string {
@@ -31,7 +15,7 @@ func formatOccurrences(n int64) string {
 	case 2:
 		return "twice"
 	}
-	return formatNumber(n) + " times"
+	return format.Number(n) + " times"
 }
 
 var timeUnits = []struct {
@@ -59,7 +43,7 @@ func Span(ms int64) string {
 		if n == 1 && name == "days" {
 			name = "day"
 		}
-		text := fmt.Sprintf("%s %s", formatNumber(n), name)
+		text := fmt.Sprintf("%s %s", format.Number(n), name)
 		if next := timeUnits[i+2]; next.ms >= 1000 && n < 20 && ms%u.ms/next.ms > 0 {
 			text += fmt.Sprintf(" %d %s", ms%u.ms/next.ms, next.short)
 		}
@@ -75,7 +59,7 @@ func formatPeriod(ms int64) string {
 			if ms == u.ms {
 				return u.one
 			}
-			return formatNumber(ms/u.ms) + " " + u.plural
+			return format.Number(ms/u.ms) + " " + u.plural
 		}
 	}
 	return Span(ms)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Grant adds units to the key's calendar quota for the current period. Negative units revoke earlier grants. It
@@ -50,17 +51,17 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 	case replyInt(replies[0]) == 0:
 		return fmt.Sprintf("This is a repeat: %s has already received grant %s, so nothing was changed.", Escape(key), Escape(id)), true, nil
 	case keep && units > 0:
-		message = fmt.Sprintf("Granted %s to %s, kept until spent.", formatNumber(units), Escape(key))
+		message = fmt.Sprintf("Granted %s to %s, kept until spent.", format.Number(units), Escape(key))
 	case keep:
-		message = fmt.Sprintf("Took %s off the kept units of %s.", formatNumber(-units), Escape(key))
+		message = fmt.Sprintf("Took %s off the kept units of %s.", format.Number(-units), Escape(key))
 	case units > 0:
-		message = fmt.Sprintf("Granted %s to %s%s.", formatNumber(units), Escape(key), k.inspector.spec.describeGrantPeriod())
+		message = fmt.Sprintf("Granted %s to %s%s.", format.Number(units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case hasKept: // INSPECT's "granted" includes the kept units, so the revoked amount is unknown
-		message = fmt.Sprintf("Took back up to %s of the units granted to %s%s. Kept units are unchanged: take them back with --keep and a new ID.", formatNumber(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
+		message = fmt.Sprintf("Took back up to %s of the units granted to %s%s. Kept units are unchanged: take them back with --keep and a new ID.", format.Number(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case granted == 0:
 		message = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.inspector.spec.describeGrantPeriod())
 	default:
-		message = fmt.Sprintf("Took back %s of the grants of %s.", formatNumber(min(-units, granted)), Escape(key))
+		message = fmt.Sprintf("Took back %s of the grants of %s.", format.Number(min(-units, granted)), Escape(key))
 	}
 	if !k.Known() {
 		message += " Nothing was stored under this key before: is it the right key?"
@@ -159,10 +160,10 @@ func (k *keyInspector) newGrantAction(key string) Action {
 		units = k.grantSizeAfterDebts(max(units, k.unitsLackingForCost()))
 	}
 	id := time.UnixMilli(k.TimeMs).UTC().Format("support-20060102-150405")
-	effect := "Adds " + formatNumber(units) + " for this " + k.spec.second + " only."
+	effect := "Adds " + format.Number(units) + " for this " + k.spec.second + " only."
 	command := fmt.Sprintf("stint grant %s %d --id %s", Word(k.spellCounter(key)), units, id)
 	if k.isPrepaid() {
-		effect = "Adds " + formatNumber(units) + " to its balance."
+		effect = "Adds " + format.Number(units) + " to its balance."
 	}
 	// An override with a shorter period can pause grants. The key's own override does so only if it is temporary,
 	// but an override on the key's network may do so even if it is permanent.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -238,11 +239,11 @@ func (k *keyInspector) describeRedisValue(ctx context.Context, s Server, ttl int
 	switch {
 	case err != nil:
 	case k.Type == "string":
-		what = "a plain Redis counter with the value " + formatNumber(n)
+		what = "a plain Redis counter with the value " + format.Number(n)
 	case k.Type == "zset":
-		what = "a plain Redis sorted set of size " + formatNumber(n) + ", often with one entry per request"
+		what = "a plain Redis sorted set of size " + format.Number(n) + ", often with one entry per request"
 	default:
-		what = "a plain Redis " + k.Type + " with " + formatCount(n, "element", "elements")
+		what = "a plain Redis " + k.Type + " with " + format.Count(n, "element", "elements")
 	}
 	k.Allowed, k.Why = true, "This is "+what+". stint does not know which limit the application applies to it."
 	if ttl >= 0 {
@@ -444,9 +445,9 @@ func describeOverride(s limitSpec, f fields) string {
 	case isRaise(f):
 		sign, n := parseRaise(text)
 		if sign == 'x' {
-			return formatNumber(n) + " times its limit"
+			return format.Number(n) + " times its limit"
 		}
-		return formatNumber(n) + " on top of its limit"
+		return format.Number(n) + " on top of its limit"
 	case isBillingDayOnly(f):
 		return strings.Replace("billing day"+strings.TrimPrefix(text, "DAY"), " TZ ", " in ", 1)
 	case strings.Contains(text, " ") && s.algorithm != "":

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // setLoanFields sets the loan fields from the INSPECT reply. free is the number of tokens that are neither used nor
@@ -24,7 +25,7 @@ func (k *keyInspector) setLoanFields(free int64) {
 // describeLoans returns a clause such as "5 tokens are on loan to 2 borrowers". ofLimit, such as " of its 20", is
 // inserted after the number of tokens.
 func (k *keyInspector) describeLoans(ofLimit string) string {
-	tokens, borrowers := "tokens are", formatNumber(k.Loans)+" borrowers"
+	tokens, borrowers := "tokens are", format.Number(k.Loans)+" borrowers"
 	if k.Lent == 1 && ofLimit == "" {
 		tokens = "token is"
 	} else if k.Lent == 1 {
@@ -33,18 +34,18 @@ func (k *keyInspector) describeLoans(ofLimit string) string {
 	if k.Loans == 1 {
 		borrowers = "one borrower"
 	}
-	return fmt.Sprintf("%s%s %s on loan to %s", formatNumber(k.Lent), ofLimit, tokens, borrowers)
+	return fmt.Sprintf("%s%s %s on loan to %s", format.Number(k.Lent), ofLimit, tokens, borrowers)
 }
 
 // explainLoans explains a denial that is caused by loans, and suggests a fix.
 func (k *keyInspector) explainLoans(say func(string, ...any)) {
-	switch of := " of its " + formatNumber(k.Limit); {
+	switch of := " of its " + format.Number(k.Limit); {
 	case k.Lent < k.Limit:
 		say("%s, and the rest is used.", k.describeLoans(of))
 	case k.Lent == k.Limit:
 		say("%s.", k.describeLoans(of))
 	default:
-		say("%s, more than its limit of %s.", k.describeLoans(""), formatNumber(k.Limit))
+		say("%s, more than its limit of %s.", k.describeLoans(""), format.Number(k.Limit))
 	}
 	say("Borrowers still allow requests from their loans, and return what they do not need. A loan that expires counts as used, and the estimated wait assumes that all loans expire.")
 	switch {

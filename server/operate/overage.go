@@ -1,6 +1,9 @@
 package operate
 
-import "github.com/stint-dev/stint/engine/policy"
+import (
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
+)
 
 // Grants pay only for overage, so a key's remaining units can differ from its limit minus its usage.
 
@@ -58,9 +61,9 @@ func (k *keyInspector) hasBalance() bool { return k.isPrepaid() || k.Kept != nil
 // describeGranted returns a phrase such as "500 granted for this month".
 func (k *keyInspector) describeGranted() string {
 	if k.Kept != nil && *k.Kept >= 0 {
-		return formatNumber(k.Granted) + " granted"
+		return format.Number(k.Granted) + " granted"
 	}
-	return formatNumber(k.Granted) + " granted" + k.spec.describeGrantPeriod()
+	return format.Number(k.Granted) + " granted" + k.spec.describeGrantPeriod()
 }
 
 func (k *keyInspector) explainGrants(say func(string, ...any)) {
@@ -70,10 +73,10 @@ func (k *keyInspector) explainGrants(say func(string, ...any)) {
 	switch {
 	case k.Kept == nil:
 	case *k.Kept > 0:
-		say("It has %s left of its kept units, which last until they are spent.", formatNumber(*k.Kept))
+		say("It has %s left of its kept units, which last until they are spent.", format.Number(*k.Kept))
 	case *k.Kept == 0:
 		say("It has no kept units left.")
 	default:
-		say("Its balance of kept units is %s, because more were taken back than it had left. The next kept grant pays off this debt first.", formatNumber(*k.Kept))
+		say("Its balance of kept units is %s, because more were taken back than it had left. The next kept grant pays off this debt first.", format.Number(*k.Kept))
 	}
 }

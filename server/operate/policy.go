@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -66,7 +67,7 @@ func formatGrantCount(ctx context.Context, s Server, name string) string {
 	case replyInt(replies[0]) == 0:
 		return ""
 	}
-	return formatNumber(replyInt(replies[0])) + " in all"
+	return format.Number(replyInt(replies[0])) + " in all"
 }
 
 func toByteSlices(args []string) [][]byte {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Unblock ends the blocks and bans of a key, a caller, an address or a network, and keeps its usage. For a bare IPv6
@@ -45,7 +47,7 @@ func (t *target) resetCommand() string { return t.unblockCommand() + " --reset" 
 func (k *Key) SayForgotten(units int64) {
 	k.Forgot = units
 	if units > 0 {
-		k.Why = strings.TrimSpace(k.Why + " Its usage of " + formatNumber(units) + " was forgotten.")
+		k.Why = strings.TrimSpace(k.Why + " Its usage of " + format.Number(units) + " was forgotten.")
 	}
 }
 

@@ -5,8 +5,6 @@ import (
 	"strconv"
 
 	"github.com/tidwall/redcon"
-
-	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Writer appends replies to B. It uses RESP3 if Proto is RESP3, and otherwise RESP2. For types that RESP2 lacks, it
@@ -25,14 +23,11 @@ type Writer struct {
 
 // Int writes an integer.
 func (w *Writer) Int(n int64) {
-	switch {
-	case uint64(n) < 10:
+	if uint64(n) < 10 {
 		w.B = append(w.B, ':', byte('0'+n), '\r', '\n')
-	case uint64(n) < 1e8:
-		w.B = append(format.AppendDigits(append(w.B, ':'), uint64(n)), '\r', '\n')
-	default:
-		w.B = append(format.AppendInt(append(w.B, ':'), n), '\r', '\n')
+		return
 	}
+	w.B = append(strconv.AppendInt(append(w.B, ':'), n, 10), '\r', '\n')
 }
 
 // Ints5 writes an array of five integers, the basic reply to a rate limit check. This is a hot path, and most of
@@ -48,10 +43,8 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 			out = append(out, ':', byte('0'+n), '\r', '\n')
 		case uint64(n) < 100:
 			out = append(out, ':', byte('0'+n/10), byte('0'+n%10), '\r', '\n')
-		case uint64(n) < 1e8:
-			out = append(format.AppendDigits(append(out, ':'), uint64(n)), '\r', '\n')
 		default:
-			out = append(format.AppendInt(append(out, ':'), n), '\r', '\n')
+			out = append(strconv.AppendInt(append(out, ':'), n, 10), '\r', '\n')
 		}
 	}
 	w.B = out
@@ -214,7 +207,7 @@ func appendHeader(dst []byte, kind byte, n int) []byte {
 	case uint(n) < 100:
 		return append(dst, kind, byte('0'+n/10), byte('0'+n%10), '\r', '\n')
 	}
-	return append(format.AppendInt(append(dst, kind), int64(n)), '\r', '\n')
+	return append(strconv.AppendInt(append(dst, kind), int64(n), 10), '\r', '\n')
 }
 
 // appendDouble appends f in RESP3 syntax, including "inf", "-inf" and "nan". As in Redis 8, an integer up to

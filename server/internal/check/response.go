@@ -1,6 +1,7 @@
 package check
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/stint-dev/stint/server/answer"
@@ -31,7 +32,7 @@ func (r *Responder) ServerFields(d *answer.Decision, set func(name string, value
 		set("X-Ratelimit-Mode", append(r.number[:0], mode...))
 	}
 	if delay, ok := d.Delay(); ok {
-		set(answer.DelayField, format.AppendInt(r.number[:0], delay.Milliseconds()))
+		set(answer.DelayField, strconv.AppendInt(r.number[:0], delay.Milliseconds(), 10))
 	}
 }
 
@@ -46,7 +47,7 @@ func (r *Responder) AppendBody(dst []byte, d *answer.Decision, code Code, grante
 		dst = append(dst[:len(dst)-len("}\n")], `,"allowed":false`...)
 	}
 	if delay, ok := d.Delay(); ok {
-		dst = format.AppendInt(append(dst, `,"delay_ms":`...), delay.Milliseconds())
+		dst = strconv.AppendInt(append(dst, `,"delay_ms":`...), delay.Milliseconds(), 10)
 	}
 	if code == "" && d.Mode() != "" {
 		code = CodeUnavailable
@@ -70,10 +71,10 @@ func (r *Responder) AppendBody(dst []byte, d *answer.Decision, code Code, grante
 
 func appendLimit(dst []byte, l *answer.Limit, granted int64) []byte {
 	dst = format.AppendJSON(append(dst, `{"policy":`...), l.Name)
-	dst = format.AppendInt(append(dst, `,"limit":`...), l.Quota)
-	dst = format.AppendInt(append(dst, `,"remaining":`...), l.Remaining)
-	dst = format.AppendInt(append(dst, `,"reset_ms":`...), Millis(l.Reset))
-	dst = format.AppendInt(append(dst, `,"granted":`...), granted)
+	dst = strconv.AppendInt(append(dst, `,"limit":`...), l.Quota, 10)
+	dst = strconv.AppendInt(append(dst, `,"remaining":`...), l.Remaining, 10)
+	dst = strconv.AppendInt(append(dst, `,"reset_ms":`...), Millis(l.Reset), 10)
+	dst = strconv.AppendInt(append(dst, `,"granted":`...), granted, 10)
 	dst = format.AppendJSON(append(dst, `,"reason":`...), l.Reason)
 	return append(dst, '}')
 }

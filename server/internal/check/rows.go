@@ -1,9 +1,10 @@
 package check
 
 import (
+	"strconv"
+
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/format"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -139,7 +140,7 @@ func WriteRows(w *resp.Writer, rows []Row) {
 			if uint64(n) < 10 {
 				out = append(out, ':', byte('0'+n), '\r', '\n')
 			} else {
-				out = append(format.AppendInt(append(out, ':'), n), '\r', '\n')
+				out = append(strconv.AppendInt(append(out, ':'), n, 10), '\r', '\n')
 			}
 		}
 		w.B = out

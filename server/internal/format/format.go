@@ -1,45 +1,22 @@
-// Package format appends numbers and JSON strings to replies, header fields and problem documents. It is for hot
-// paths: the output matches strconv and encoding/json, without their copies and allocations.
+// Package format writes what several packages show: counts for people, and JSON strings and header fields for hot
+// paths. The latter match encoding/json and net/http, without their copies and allocations.
 package format
 
-import (
-	"encoding/binary"
-	"math/bits"
-	"strconv"
-)
+import "strconv"
 
-// AppendInt appends n in decimal.
-func AppendInt(dst []byte, n int64) []byte {
-	switch {
-	case uint64(n) < 10:
-		return append(dst, byte('0'+n))
-	case uint64(n) < 1e8:
-		return AppendDigits(dst, uint64(n))
-	case uint64(n) < 1e16: // for example, a reset time in ms that is more than 28 hours away
-		dst = AppendDigits(dst, uint64(n)/1e8)
-		return binary.LittleEndian.AppendUint64(dst, splitDecimalDigits(uint64(n)%1e8)|zeroDigits)
+// Number formats n with thousands separators, as in 24,180.
+func Number(n int64) string {
+	text := strconv.FormatInt(n, 10)
+	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
+		text = text[:i] + "," + text[i:]
 	}
-	return strconv.AppendInt(dst, n, 10)
+	return text
 }
 
-// AppendDigits appends n, 1 to 99,999,999, in decimal. It does not branch on the number of digits.
-func AppendDigits(dst []byte, n uint64) []byte {
-	digits := splitDecimalDigits(n)
-	zeroBits := bits.TrailingZeros64(digits) & 56 // round down to whole bytes; the mask also elides the shift's range check
-	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>zeroBits)
-	return dst[:len(dst)-zeroBits/8]
-}
-
-// zeroDigits is "00000000".
-const zeroDigits = 0x30303030_30303030
-
-// splitDecimalDigits returns the eight decimal digits of n, one per byte, with the most significant digit in the
-// lowest byte. It divides all lanes of a word at once (SWAR).
-func splitDecimalDigits(n uint64) uint64 {
-	high := n * 109951163 >> 40 // n / 10,000
-	fours := high | (n-1e4*high)<<32
-	hundreds := fours * 10486 >> 20 & 0x0000007f_0000007f // each lane / 100
-	twos := hundreds | (fours-100*hundreds)<<16
-	tens := twos * 103 >> 10 & 0x000f_000f_000f_000f // each lane / 10
-	return tens | (twos-10*tens)<<8
+// Count formats n with the words that agree with it, as in "1 element" or "2 elements".
+func Count(n int64, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return Number(n) + " " + many
 }

@@ -2,20 +2,22 @@ package format
 
 import (
 	"encoding/json"
-	"strconv"
 	"testing"
 )
 
-func FuzzFormatsLikeTheStandardLibrary(f *testing.F) {
-	for n := int64(1); n < 1e18; n *= 10 {
-		f.Add(n, "api")
-		f.Add(n-1, "\"<\xff\u2028\n")
-		f.Add(-n, "")
-	}
-	f.Fuzz(func(t *testing.T, n int64, text string) {
-		if got, want := string(AppendInt([]byte("x"), n)), "x"+strconv.FormatInt(n, 10); got != want {
+func TestCount(t *testing.T) {
+	for n, want := range map[int64]string{0: "0 keys", 1: "1 key", 999: "999 keys", 24180: "24,180 keys", -100: "-100 keys", -1234567: "-1,234,567 keys"} {
+		if got := Count(n, "key", "keys"); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
+	}
+}
+
+func FuzzFormatsLikeTheStandardLibrary(f *testing.F) {
+	f.Add("api")
+	f.Add("\"<\xff\u2028\n")
+	f.Add("")
+	f.Fuzz(func(t *testing.T, text string) {
 		if want, _ := json.Marshal(text); string(AppendJSON(nil, text)) != string(want) {
 			t.Errorf("%s, want %s", AppendJSON(nil, text), want)
 		}

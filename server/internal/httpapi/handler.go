@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"net/textproto"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -199,7 +200,7 @@ func (h *Handler) writeDecision(w http.ResponseWriter, d *answer.Decision, use40
 	status := d.Status()
 	res.body = res.AppendProblem(res.body[:0], d, status)
 	if use403 {
-		res.fields.Add("X-Error-Status", format.AppendInt(make([]byte, 0, 24), int64(status)))
+		res.fields.Add("X-Error-Status", strconv.AppendInt(make([]byte, 0, 24), int64(status), 10))
 		res.fields.Add("X-Error-Body", bytes.TrimSpace(res.body))
 		status = http.StatusForbidden
 	}
