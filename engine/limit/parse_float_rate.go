@@ -61,22 +61,27 @@ func cutScientific(b []byte) (d decimal, rest []byte, ok bool) {
 		d.exponent -= int64(kept)
 		rest = rest[1+n:]
 	}
-	if len(rest) < 2 || rest[0]|0x20 != 'e' {
-		return d, rest, d.mantissa > 0
+	exponent, rest, ok := CutExponent(rest)
+	d.exponent += exponent
+	return d, rest, ok && d.mantissa > 0
+}
+
+// CutExponent reads the decimal exponent that b begins with, such as E7 or e+06, or 0 if there is none. It keeps the
+// first 18 significant digits, which is more than any number has places. ok is false if the exponent has no digits.
+func CutExponent(b []byte) (exponent int64, rest []byte, ok bool) {
+	if len(b) < 2 || b[0]|0x20 != 'e' {
+		return 0, b, true
 	}
-	sign := int64(1)
-	switch rest[1] {
-	case '-':
-		sign = -1
-		rest = rest[2:]
-	case '+':
-		rest = rest[2:]
-	default:
-		rest = rest[1:]
+	sign := b[1]
+	rest = b[1:]
+	if sign == '+' || sign == '-' {
+		rest = b[2:]
 	}
-	exponent, _, n := accumulateDigits(0, rest) // dropped digits do not matter: such a long exponent is out of bounds anyway
-	d.exponent += sign * exponent
-	return d, rest[n:], d.mantissa > 0 && n > 0
+	exponent, _, n := accumulateDigits(0, rest)
+	if sign == '-' {
+		exponent = -exponent
+	}
+	return exponent, rest[n:], n > 0
 }
 
 // accumulateDigits appends the leading digits of b to the decimal number v, and drops the rest once v has maxDigits

@@ -70,8 +70,8 @@ func ParseWhole(number []byte) (int64, error) {
 	if len(rest) > 0 && rest[0] == '.' && startsWithDigit(rest[1:]) {
 		fraction, rest = cutDigits(rest[1:])
 	}
-	exponent, ok := parseExponent(rest)
-	if len(whole) == 0 || !ok {
+	exponent, rest, ok := limit.CutExponent(rest)
+	if len(whole) == 0 || !ok || len(rest) > 0 {
 		return 0, ErrNotNumber
 	}
 	const tooLarge = limit.MaxUnits + 1 // n saturates here
@@ -94,30 +94,6 @@ func ParseWhole(number []byte) (int64, error) {
 		return 0, ErrTooLarge
 	}
 	return n, nil
-}
-
-// parseExponent reads an exponent such as E7 or e+06, or the empty text as 0. The magnitude saturates at
-// limit.MaxUnits, which is more than any number has digits.
-func parseExponent(text []byte) (exponent int64, ok bool) {
-	if len(text) == 0 {
-		return 0, true
-	}
-	if len(text) < 2 || text[0]|0x20 != 'e' {
-		return 0, false
-	}
-	sign := text[1]
-	text = text[1:]
-	if sign == '+' || sign == '-' {
-		text = text[1:]
-	}
-	digits, rest := cutDigits(text)
-	for _, digit := range digits {
-		exponent = min(10*exponent+int64(digit-'0'), limit.MaxUnits)
-	}
-	if sign == '-' {
-		exponent = -exponent
-	}
-	return exponent, len(digits) > 0 && len(rest) == 0
 }
 
 // cutDigits cuts text after its leading decimal digits.
