@@ -12,7 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"golang.org/x/term"
+
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Exit codes.
@@ -41,12 +43,7 @@ func Attended() bool { return IsTerminal(os.Stdin) && IsTerminal(os.Stdout) && I
 // IsTerminal reports whether a stream of a Process is a terminal.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
-	if !ok {
-		return false
-	}
-	null, _ := os.Stat(os.DevNull) // /dev/null is a character device too, but not a terminal
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0 && !os.SameFile(info, null)
+	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // Lookup finds an environment variable.
@@ -61,7 +58,7 @@ func (p *Process) Lookup(name string) (string, bool) {
 
 // Fail writes err to stderr as one line and returns code.
 func (p *Process) Fail(code int, err error) int {
-	fmt.Fprintf(p.Stderr, "stint: %s\n", render.Printable(strings.ReplaceAll(err.Error(), "\n", " ")))
+	fmt.Fprintf(p.Stderr, "stint: %s\n", input.Printable(strings.ReplaceAll(err.Error(), "\n", " ")))
 	return code
 }
 

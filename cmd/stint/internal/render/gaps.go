@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/unrecorded"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Gap is a row of GAP LIST: a period for which usage may be missing from the usage history.
@@ -49,7 +50,7 @@ func (g *Gap) describe() string {
 	case g.DB != gap.AllDatabases:
 		text += fmt.Sprintf(" (only database %d)", g.DB)
 	}
-	return Printable(text)
+	return input.Printable(text)
 }
 
 // Gaps lists gaps, and says how to accept one.
@@ -65,17 +66,17 @@ func (p *Printer) Gaps(all []Gap) {
 		if g.Note != "" {
 			state += ": " + g.Note
 		}
-		p.printLine("%s  %s\n  %s", Printable(g.ID), Printable(state), g.describe())
+		p.printLine("%s  %s\n  %s", input.Printable(g.ID), input.Printable(state), g.describe())
 	}
 	if at := slices.IndexFunc(all, func(g Gap) bool { return g.AcceptedMs == 0 }); at >= 0 {
-		p.printLine("Exports that overlap a gap fail until you accept it: stint gaps accept %s%s", Printable(all[at].ID), p.Reach)
+		p.printLine("Exports that overlap a gap fail until you accept it: stint gaps accept %s%s", input.Printable(all[at].ID), p.Reach)
 	}
 }
 
 // GapAccepted prints the result of `stint gaps accept`. repeat means that the gap was already accepted.
 func (p *Printer) GapAccepted(g Gap, repeat bool) {
 	if repeat {
-		p.printLine("%s was accepted before, so nothing has changed.", Printable(g.ID))
+		p.printLine("%s was accepted before, so nothing has changed.", input.Printable(g.ID))
 		return
 	}
 	p.printLine("Accepted that %s. Exports no longer fail for it.", g.describe())

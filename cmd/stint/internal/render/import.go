@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/redisimport"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Import writes the summary of an import.
@@ -76,7 +77,7 @@ func (p *Printer) writeImportReason(verb string, r *redisimport.Reason) {
 	for _, e := range r.Examples {
 		text := fmt.Sprintf("  db %d  %s", e.DB, e.Key)
 		if e.Detail != "" {
-			text += "  " + Printable(e.Detail)
+			text += "  " + input.Printable(e.Detail)
 		}
 		p.printLine("%s", text)
 	}

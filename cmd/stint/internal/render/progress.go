@@ -5,6 +5,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Progress shows the progress of a rebalance, an import or an export. On a terminal it redraws one line. Otherwise
@@ -58,7 +60,7 @@ func (p *Progress) draw(text string, done, total int64, resumed bool) {
 // Say writes a permanent line, which the bar does not overwrite.
 func (p *Progress) Say(format string, args ...any) {
 	p.End()
-	fmt.Fprintln(p.W, Printable(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(p.W, input.Printable(fmt.Sprintf(format, args...)))
 }
 
 // End ends the line of the bar.

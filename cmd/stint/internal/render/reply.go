@@ -7,6 +7,7 @@ import (
 	"text/tabwriter"
 	"unicode/utf8"
 
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -110,7 +111,7 @@ func formatScalar(r resp.Reply) string {
 	case '_':
 		return "(nil)"
 	case '-':
-		return "(error) " + Printable(r.Text)
+		return "(error) " + input.Printable(r.Text)
 	case '*', '%':
 		return "(empty)"
 	}
@@ -119,15 +120,4 @@ func formatScalar(r resp.Reply) string {
 		return strconv.Quote(r.Text)
 	}
 	return r.Text
-}
-
-// Printable replaces unprintable characters with '?', so that text from an untrusted server cannot control the
-// terminal.
-func Printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if !strconv.IsPrint(r) {
-			return '?'
-		}
-		return r
-	}, s)
 }

@@ -10,6 +10,8 @@ import (
 	"text/tabwriter"
 	"time"
 	"unicode/utf16"
+
+	"github.com/stint-dev/stint/server/input"
 )
 
 // KeptRevision is a stored revision of the configuration, as --json prints it.
@@ -69,7 +71,7 @@ type Outcome struct {
 // printSanitized is like printLine, but replaces unprintable characters. Use it for text from users or from a
 // server.
 func (p *Printer) printSanitized(format string, args ...any) {
-	p.printLine("%s", Printable(fmt.Sprintf(format, args...)))
+	p.printLine("%s", input.Printable(fmt.Sprintf(format, args...)))
 }
 
 // Comparison writes the differences with their consequences. Differences that need confirmation are marked with
@@ -213,7 +215,7 @@ func (p *Printer) History(all []KeptRevision) {
 	fmt.Fprintln(w, "revision\ttime\tsource\tchanged\tauthor")
 	for _, r := range all {
 		when, how := p.formatTimeAndSource(&r)
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Number, when, Printable(how), Printable(strings.Join(r.Changed, ", ")), Printable(r.Author))
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Number, when, input.Printable(how), input.Printable(strings.Join(r.Changed, ", ")), input.Printable(r.Author))
 	}
 	_ = w.Flush()
 	for _, r := range all {

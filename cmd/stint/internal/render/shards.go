@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Shards is the result of `stint shards list`. Its JSON form is a stable interface, like Status's.
@@ -116,11 +117,11 @@ func (p *Printer) Shards(all Shards) {
 			nodes = append(nodes, text)
 		}
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", s.ID, shardState(s.Down, s.Stalled, s.Behind, s.Leaving),
-			formatSlots(s.Slots, s.Planned), keys, memory, Printable(strings.Join(nodes, ", ")))
+			formatSlots(s.Slots, s.Planned), keys, memory, input.Printable(strings.Join(nodes, ", ")))
 	}
 	_ = w.Flush() // write errors are ignored, as in printLine
 	for _, problem := range all.Problems() {
-		p.printLine("PROBLEM  %s", Printable(problem))
+		p.printLine("PROBLEM  %s", input.Printable(problem))
 	}
 	leaving := slices.IndexFunc(all, func(s Shard) bool { return s.Leaving })
 	switch {
@@ -137,10 +138,10 @@ func (p *Printer) Shards(all Shards) {
 // reconnected.
 func (p *Printer) Added(addr string, id int64, again bool) {
 	if again {
-		p.printLine("The cluster at %s is connected as shard %d.", Printable(addr), id)
+		p.printLine("The cluster at %s is connected as shard %d.", input.Printable(addr), id)
 		return
 	}
-	p.printLine("The cluster at %s is shard %d, and has no slots yet. To give it its share: stint shards rebalance%s", Printable(addr), id, p.Reach)
+	p.printLine("The cluster at %s is shard %d, and has no slots yet. To give it its share: stint shards rebalance%s", input.Printable(addr), id, p.Reach)
 }
 
 // Stopped writes the result of `stint shards rebalance --stop`. The argument says whether a rebalance was running.

@@ -10,6 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // Status is the result of `stint status`. Its JSON form is a stable interface: fields may be added, but never
@@ -111,9 +112,9 @@ func (r *Status) Text() string {
 	var b strings.Builder
 	i := r.Info
 	row := func(what, format string, args ...any) {
-		fmt.Fprintf(&b, "%-11s %s\n", what, Printable(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(&b, "%-11s %s\n", what, input.Printable(fmt.Sprintf(format, args...)))
 	}
-	fmt.Fprintf(&b, "%s at %s: %s\n", strings.TrimSpace("stint "+Printable(i["stint_version"])), r.Addr, r.State)
+	fmt.Fprintf(&b, "%s at %s: %s\n", strings.TrimSpace("stint "+input.Printable(i["stint_version"])), r.Addr, r.State)
 	for _, p := range r.Problems {
 		row("PROBLEM", "%s", p.Text)
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/server/input"
 )
 
@@ -82,7 +81,7 @@ func (r *Remote) selectAddress(stderr io.Writer, probe func(node *Remote) error)
 			continue
 		}
 		for _, failure := range failures {
-			fmt.Fprintln(stderr, "stint: skipped", render.Printable(failure))
+			fmt.Fprintln(stderr, "stint: skipped", input.Printable(failure))
 		}
 		*r = node
 		return len(failures) > 0, err

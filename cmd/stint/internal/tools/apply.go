@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -151,7 +152,7 @@ func (c *Changing) author() string {
 	if host, err := os.Hostname(); err == nil {
 		name += "@" + host
 	}
-	name = render.Printable(name)
+	name = input.Printable(name)
 	return strings.ToValidUTF8(name[:min(len(name), maxAuthor)], "")
 }
 
@@ -176,7 +177,7 @@ func (o *operation) callRevision(args ...string) (resp.Reply, error) {
 // error, which is limited to one line.
 func printAllButLastError(stderr io.Writer, lines []string) (last string) {
 	for _, line := range lines[:len(lines)-1] {
-		fmt.Fprintln(stderr, "stint:", render.Printable(line))
+		fmt.Fprintln(stderr, "stint:", input.Printable(line))
 	}
 	return lines[len(lines)-1]
 }

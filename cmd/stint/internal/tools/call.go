@@ -58,12 +58,12 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 	case errors.As(err, &option):
 		return cli.ExitUsage, err
 	case errors.As(err, &replyErr):
-		return cli.ExitFailure, errors.New(render.Printable(replyErr.withAdvice()))
+		return cli.ExitFailure, errors.New(input.Printable(replyErr.withAdvice()))
 	case err != nil:
 		return cli.ExitFailure, err
 	}
 	for _, text := range warnings {
-		fmt.Fprintln(p.Stderr, "warning:", render.Printable(text))
+		fmt.Fprintln(p.Stderr, "warning:", input.Printable(text))
 	}
 	args := make([][]byte, len(c.Command))
 	for i, arg := range c.Command {

@@ -156,7 +156,7 @@ func (c *configCommand) runShow(o *operation) error {
 		return o.printJSONOrText(content, func() { o.Content(&content) })
 	case len(content.Files) == 0:
 		return fmt.Errorf("revision %d has no %s", content.Number, c.Kind)
-	case isTerminal(o.W):
+	case cli.IsTerminal(o.W):
 		o.Text(joinYAMLDocuments(content.Files))
 		return nil
 	}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -85,15 +84,15 @@ func (c *importCommand) Validate() error {
 
 // urlHasDatabase reports whether an address is a URL with a database, which may be 0.
 func urlHasDatabase(addr string) bool {
-	u, err := url.Parse(addr)
-	return err == nil && u.Host != "" && strings.Trim(u.Path, "/") != ""
+	u, err := parseRedisURL(addr, false)
+	return err == nil && u.hasDB
 }
 
 // parseSource parses the source URL. Explicit options take precedence over the URL. inAddr says that --addr names a
 // database.
 func (c *importCommand) parseSource(inAddr bool) error {
 	ownPassword := c.SourcePassword != "" || c.SourcePasswordFile != ""
-	u, err := parseSourceURL(c.URL, ownPassword)
+	u, err := parseRedisURL(c.URL, ownPassword)
 	if err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}

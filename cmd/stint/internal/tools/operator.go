@@ -100,7 +100,7 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 		case errors.As(err, &option):
 			return cli.ExitUsage, err
 		case replyErr != "" || errors.As(err, &replyErr):
-			err = errors.New(render.Printable(replyErr.withAdvice()))
+			err = errors.New(input.Printable(replyErr.withAdvice()))
 		case errors.Is(err, errTimeout):
 			err = fmt.Errorf("%s has not responded within %v: raise --timeout to wait longer", o.Addr[0], input.FormatDuration(o.Timeout))
 		}

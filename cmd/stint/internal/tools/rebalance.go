@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -61,7 +61,7 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 	if o.json {
 		m.progress.W = o.stderr
 	}
-	m.progress.Terminal = isTerminal(m.progress.W)
+	m.progress.Terminal = cli.IsTerminal(m.progress.W)
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -99,15 +99,6 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 }
 
 var errStopped = errors.New("the rebalance or removal was stopped by another command. Slots that have moved stay where they are")
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
 
 // pollUntilDone polls until the moves are done.
 func (m *rebalancePoller) pollUntilDone(ctx context.Context) error {

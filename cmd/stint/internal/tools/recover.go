@@ -12,8 +12,8 @@ import (
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server/input"
 )
 
 // peerProbeTime is added to --timeout, to give the node time to contact the other nodes.
@@ -80,7 +80,7 @@ func (c *recoverCommand) run(p *cli.Process) error {
 		return err
 	}
 	for _, line := range plan {
-		fmt.Fprintln(p.Stdout, render.Printable(line))
+		fmt.Fprintln(p.Stdout, input.Printable(line))
 	}
 	fmt.Fprintln(p.Stdout, "\nUsage that only the dropped nodes have recorded is lost. If they can come back, wait for them instead.\n"+
 		"Keep clients away from any that return with their data: together they could form a second cluster. Back them up before you empty them.")

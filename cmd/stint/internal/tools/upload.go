@@ -11,9 +11,9 @@ import (
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/input"
 )
 
 const (
@@ -36,7 +36,7 @@ func (c *restoreCommand) restoreToNode(p *cli.Process, node *endpoint) error {
 	case !errors.As(err, &replyErr):
 		return err
 	case errorCode(replyErr) == "NOTAWAITED" && c.IfAwaited:
-		_, err = fmt.Fprintf(p.Stdout, "nothing was restored, because %s replies: %s\n", node, render.Printable(replyErr.Error()))
+		_, err = fmt.Fprintf(p.Stdout, "nothing was restored, because %s replies: %s\n", node, input.Printable(replyErr.Error()))
 		return err
 	case errorCode(replyErr) == "NOTYET" && c.Wait == 0:
 		replyErr += "; --wait keeps trying"
@@ -179,7 +179,7 @@ func (w *retrier) retry(step func() error) error {
 		if err == nil || (code != "" && code != "NOTYET") || errors.As(err, &option) || errors.As(err, new(permanentError)) || late {
 			return err
 		}
-		if reason := render.Printable(err.Error()); attempt > 1 && reason != w.lastReason {
+		if reason := input.Printable(err.Error()); attempt > 1 && reason != w.lastReason {
 			w.lastReason = reason
 			fmt.Fprintln(w.w, "waiting:", reason)
 		}

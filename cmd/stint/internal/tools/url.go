@@ -3,9 +3,7 @@ package tools
 import (
 	"cmp"
 	"errors"
-	"net"
 	"net/url"
-	"strconv"
 	"strings"
 )
 
@@ -22,32 +20,20 @@ func (r *Remote) expandURLIntoOptions() error {
 	if _, query, has := strings.Cut(strings.Join(r.Addr, ","), "?"); has && !strings.Contains(query, "@") {
 		return errors.New("the URL has parameters: remove the ? and what follows it, and give options such as --db and --insecure")
 	}
-	u, err := url.Parse(r.Addr[0])
-	if err != nil || (u.Scheme != "redis" && u.Scheme != "rediss") || u.Hostname() == "" || strings.ContainsAny(r.Addr[0], "?#") ||
-		strings.Contains(strings.Join(r.Addr[1:], ""), "@") { // the flag parser split the URL at a comma in the password
+	u, err := parseRedisURL(r.Addr[0], false)
+	splitAtComma := strings.Contains(strings.Join(r.Addr[1:], ""), "@") // the flag parser split the URL within the password
+	if err != nil || splitAtComma || strings.ContainsAny(r.Addr[0], "?#") {
 		return errURL
 	}
-	db, err := strconv.ParseUint(cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"), 10, 31)
-	if err != nil {
-		return errURL
-	}
-	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) // the default port of redis:// URLs, as in every Redis client
-	if u.Scheme == "rediss" {
-		addr = tlsPrefix + addr
-	}
-	r.Addr = append([]string{addr}, r.Addr[1:]...)
-	password, both := u.User.Password()
-	user := u.User.Username()
-	if !both { // as in redis-cli, a single word before the @ is the password
-		user, password = "", user
-	}
+	r.Addr = append(u.Addr, r.Addr[1:]...)
+	user, password := u.User, u.Requirepass
 	if password != "" {
 		r.dropUntypedLogin(user != "")
 	}
 	r.User = cmp.Or(r.User, user)
 	explicitDB := r.DB != 0 || (r.command != nil && r.command.Given("db"))
 	if !explicitDB {
-		r.DB = int(db)
+		r.DB = u.DB
 	}
 	if r.RequirepassFile == "" {
 		r.Requirepass = cmp.Or(r.Requirepass, password)

@@ -85,9 +85,9 @@ func (u *usageCommand) run(o *operation) (int, error) {
 		format = render.UsageJSON
 	}
 	out := render.NewUsageWriter(o.W, format)
-	progress := render.Progress{W: o.stderr, Terminal: isTerminal(o.stderr)}
+	progress := render.Progress{W: o.stderr, Terminal: cli.IsTerminal(o.stderr)}
 	defer progress.End()
-	begun, interleaved := time.Now(), isTerminal(o.W)
+	begun, interleaved := time.Now(), cli.IsTerminal(o.W)
 	var keys, running int64
 	for page, err := range u.scanPages(o) {
 		if err == nil {

@@ -15,7 +15,7 @@ func findPlainCredentials(doc *rules.Parsed) []Finding {
 	}
 	var names []string
 	for _, credential := range plain[:min(len(plain), maxNamed)] {
-		names = append(names, Printable(credential))
+		names = append(names, Excerpt(credential))
 	}
 	title, remedy := "Rules store credentials unhashed", "put secret: before the key, as in secret:X-Api-Key or secret:cookie:session"
 	if doc.Kind == revision.EnvoyRules {

@@ -26,7 +26,7 @@ func findDefectiveRules(doc *rules.Parsed) []Finding {
 		if d.Rule != "" {
 			place += " (" + d.Rule + ")"
 		}
-		places = append(places, Printable(place))
+		places = append(places, Excerpt(place))
 	}
 	places = slices.Compact(places)
 	title := "Rules do not limit what they say"
@@ -34,7 +34,7 @@ func findDefectiveRules(doc *rules.Parsed) []Finding {
 		title = "Envoy rules do not limit what they say"
 	}
 	return []Finding{{
-		Cause: DefectiveRules, Option: string(doc.Kind), Self: true, Count: len(places), Title: title, Detail: Printable(defects[0].String()),
+		Cause: DefectiveRules, Option: string(doc.Kind), Self: true, Count: len(places), Title: title, Detail: Excerpt(defects[0].String()),
 		Text: "correct " + formatNameList(places, len(places)) + ", because a new server does not start with them. stint check lists the mistakes",
 	}}
 }

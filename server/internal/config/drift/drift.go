@@ -10,11 +10,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/config/control"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
@@ -102,7 +102,7 @@ func (m *Monitor) Check(o control.Observation, r Rules) *Status {
 	defer m.mu.Unlock()
 	c := checker{Observation: o, before: m.seen, seen: map[differenceKey]time.Time{}}
 	c.Revision = o.State.Current
-	c.Revision.Author = Printable(c.Revision.Author)
+	c.Revision.Author = Excerpt(c.Revision.Author)
 	c.Findings, c.RulesWithoutPolicy = m.references.findBrokenRefs(r)
 	if len(o.Nodes) > 0 {
 		c.checkStoredState()
@@ -157,7 +157,7 @@ type findingGroup []Finding
 // addNode adds n to the group's finding with the same Cause and Problem as f, and creates that finding if
 // necessary. If byDetail is set, Detail must match too.
 func (g *findingGroup) addNode(c *checker, n *control.Node, f Finding, byDetail bool) {
-	f.Detail = Printable(f.Detail)
+	f.Detail = Excerpt(f.Detail)
 	alike := func(other Finding) bool {
 		return other.Cause == f.Cause && other.Problem == f.Problem && (!byDetail || other.Detail == f.Detail)
 	}
@@ -172,7 +172,7 @@ func (g *findingGroup) addNode(c *checker, n *control.Node, f Finding, byDetail 
 	to := &(*g)[i]
 	to.Count++
 	if n.Name != "" && len(to.Nodes) < maxListed {
-		to.Nodes = append(to.Nodes, Printable(n.Name))
+		to.Nodes = append(to.Nodes, Excerpt(n.Name))
 	}
 	to.Self = to.Self || n.ID == c.Nodes[0].ID
 	if f.Since.Before(to.Since) {
@@ -219,15 +219,9 @@ func formatNameList(names []string, count int) string {
 	return strings.Join(names, ", ")
 }
 
-// Printable truncates user-supplied text, and replaces unprintable characters, which could break a line or control
-// a terminal.
-func Printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if !strconv.IsPrint(r) {
-			return '?'
-		}
-		return r
-	}, strings.ToValidUTF8(s[:min(len(s), maxText)], "?"))
+// Excerpt returns the start of user-supplied text, as input.Printable shows it.
+func Excerpt(s string) string {
+	return input.Printable(strings.ToValidUTF8(s[:min(len(s), maxText)], "?"))
 }
 
 // reloadHint tells operators how to reload a file. It also names Reload, because SIGHUP would terminate an
@@ -239,7 +233,7 @@ func (c *checker) checkStoredState() {
 	s, self := c.State, &c.Nodes[0]
 	if s.Err != nil {
 		c.Findings = append(c.Findings, Finding{
-			Cause: Unreadable, Problem: true, Self: true, Count: 1, Detail: Printable(s.Err.Error()), Title: "This node cannot read the stored configuration",
+			Cause: Unreadable, Problem: true, Self: true, Count: 1, Detail: Excerpt(s.Err.Error()), Title: "This node cannot read the stored configuration",
 			Text: "it uses its own rules files, and cannot make revisions. Upgrade it to the version of the other nodes, or restore a backup",
 		})
 	} else if c.Unstored {
@@ -256,7 +250,7 @@ func (c *checker) checkStoredState() {
 	}
 	if s.Refused != "" {
 		c.Findings = append(c.Findings, Finding{
-			Cause: Refused, Option: string(revision.Policies), Problem: true, Self: true, Count: 1, Detail: Printable(s.Refused), Title: "The leader rejects the files of the majority",
+			Cause: Refused, Option: string(revision.Policies), Problem: true, Self: true, Count: 1, Detail: Excerpt(s.Refused), Title: "The leader rejects the files of the majority",
 			Text: "the configuration stays as it was. Correct the files on most voters, or use stint apply. " + reloadHint,
 		})
 	}

@@ -30,7 +30,7 @@ func findOmittedForce(doc *rules.Parsed, set *policy.Set) (findings []Finding) {
 		}
 		var names []string
 		for _, o := range all[:min(len(all), maxNamed)] {
-			names = append(names, Printable(fmt.Sprintf("%s:%d (policy %q)", o.File, o.Line, o.Policies()[0])))
+			names = append(names, Excerpt(fmt.Sprintf("%s:%d (policy %q)", o.File, o.Line, o.Policies()[0])))
 		}
 		findings = append(findings, Finding{
 			Cause: NoForce, Option: string(revision.EnvoyRules), Self: true, Count: len(all), Title: title,

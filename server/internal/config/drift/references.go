@@ -81,7 +81,7 @@ func (r *policyRefCache) checkDocument(doc *rules.Parsed, set *policy.Set) {
 			problems = append(problems, l)
 			counts[l]++
 			if counts[l] <= maxNamed {
-				named[l] = append(named[l], Printable(fmt.Sprintf("%s:%d (policy %q)", o.File, o.Line, name)))
+				named[l] = append(named[l], Excerpt(fmt.Sprintf("%s:%d (policy %q)", o.File, o.Line, name)))
 			}
 		}
 		r.count += min(len(problems), 1)

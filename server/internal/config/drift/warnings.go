@@ -25,7 +25,7 @@ func (c *checker) checkAdoptionWarnings(set *policy.Set) {
 		return
 	}
 	c.Findings = append(c.Findings, Finding{
-		Cause: Unconfirmed, Self: true, Count: len(r.Warnings), Detail: Printable(r.Warnings[0]),
+		Cause: Unconfirmed, Self: true, Count: len(r.Warnings), Detail: Excerpt(r.Warnings[0]),
 		Title: fmt.Sprintf("The files of revision %d have warnings", r.Number),
 		Text:  "files are adopted without confirmation, so review the warnings with stint config show",
 	})
@@ -51,7 +51,7 @@ func (c *checker) checkLostUsageHistory(set *policy.Set) {
 			continue
 		}
 		seen = append(seen, u.Policy)
-		names = append(names, fmt.Sprintf("%s (revision %d)", Printable(u.Policy), u.Revision))
+		names = append(names, fmt.Sprintf("%s (revision %d)", Excerpt(u.Policy), u.Revision))
 		f.Problem = f.Problem || c.Now.Sub(u.Time) < unbilledProblemPeriod
 	}
 	f.Count = len(names)

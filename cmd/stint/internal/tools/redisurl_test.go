@@ -61,7 +61,7 @@ var sourceURLs = map[string]string{
 
 func TestImportTakesTheURLsOfApplications(t *testing.T) {
 	for text, want := range sourceURLs {
-		s, err := parseSourceURL(text, false)
+		s, err := parseRedisURL(text, false)
 		if err != nil {
 			said := err.Error()
 			blamesPassword := strings.Contains(said, "percent-encode")
@@ -104,7 +104,7 @@ func FuzzSourceURL(f *testing.F) {
 		if strings.Contains(before, secret) {
 			return
 		}
-		s, err := parseSourceURL("redis://app:"+before+secret+"@host", false)
+		s, err := parseRedisURL("redis://app:"+before+secret+"@host", false)
 		if err != nil && strings.Contains(err.Error(), secret) {
 			t.Errorf("the error has the password: %v", err)
 		}

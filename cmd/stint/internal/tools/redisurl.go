@@ -11,17 +11,17 @@ import (
 	"strings"
 )
 
-// sourceURL is the parsed source URL of stint import. The parser accepts the URLs that applications use for their
-// Redis clients. Its errors never quote a part that could belong to a password.
-type sourceURL struct {
+// redisURL is the parsed URL of a server: the source of stint import, or an address. The parser accepts the URLs that
+// applications use for their Redis clients. Its errors never quote a part that could belong to a password.
+type redisURL struct {
 	Remote
 	hasDB, secure bool
 	hasMoreHosts  bool // the URL names further hosts besides Addr
 }
 
 var (
-	errSourceForm     = errors.New("the URL is not redis://[[user]:password@]host[:port][/database][?parameters], or the same with rediss://")
-	errSourcePassword = fmt.Errorf("%w; percent-encode special characters of the password, such as / ? # & and %%", errSourceForm)
+	errURLForm     = errors.New("the URL is not redis://[[user]:password@]host[:port][/database][?parameters], or the same with rediss://")
+	errURLPassword = fmt.Errorf("%w; percent-encode special characters of the password, such as / ? # & and %%", errURLForm)
 
 	// hostAndPort matches a source without a scheme. The port is required, to distinguish the source from a stray
 	// argument that may be part of a password.
@@ -34,13 +34,13 @@ var (
 	namedValue = regexp.MustCompile(`^[A-Za-z_]([\w.\[\]-]|%5[BbDd])*=[^=]`)
 )
 
-// parseSourceURL parses the source URL of stint import. If ownPassword is set, an option supplies the password, and
+// parseRedisURL parses the URL of a server. If ownPassword is set, an option supplies the password, and
 // a single word before the @ is the user name.
-func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
+func parseRedisURL(text string, ownPassword bool) (*redisURL, error) {
 	if hostAndPort.MatchString(text) {
 		text = "redis://" + text
 	}
-	s := new(sourceURL)
+	s := new(redisURL)
 	scheme, rest, _ := strings.Cut(text, "://")
 	socket := false
 	switch scheme = strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(scheme), "async+"), "+cluster"); scheme {
@@ -52,15 +52,15 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 	case "sentinel", "redis+sentinel", "redis-sentinel", "rediss+sentinel", "rediss-sentinel":
 		return nil, errors.New("the URL names Sentinels: give the address of their master or of a replica")
 	default:
-		return nil, errSourceForm
+		return nil, errURLForm
 	}
 	u, ok := parseAfterScheme(rest, socket)
 	if !ok {
 		at := strings.LastIndexByte(rest, '@')
 		if _, okWithoutPassword := parseAfterScheme(rest[at+1:], socket); okWithoutPassword {
-			return nil, errSourcePassword
+			return nil, errURLPassword
 		}
-		return nil, errSourceForm
+		return nil, errURLForm
 	}
 	s.hasMoreHosts = moreHosts.MatchString(rest)
 	password, both := u.User.Password()
@@ -76,7 +76,7 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 	if !both && !ownPassword && s.Requirepass == "" && s.User == u.User.Username() { // as in redis-cli, a single word before the @ is the password
 		s.User, s.Requirepass = "", s.User
 	}
-	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379"))
+	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) // the default port of redis:// URLs, as in every Redis client
 	switch {
 	case (s.Cert == "") != (s.Key == ""):
 		return nil, errors.New("the URL's parameters ssl_certfile and ssl_keyfile must be given together")
@@ -105,7 +105,7 @@ func parseAfterScheme(text string, socket bool) (u *url.URL, ok bool) {
 
 // applyQuery applies the URL's query parameters. It knows the names used by redis-py, ioredis, go-redis, Lettuce
 // and Ruby's clients.
-func (s *sourceURL) applyQuery(query string) error {
+func (s *redisURL) applyQuery(query string) error {
 	afterPassword := false
 	for i, pair := range strings.Split(query, "&") {
 		written, value, _ := strings.Cut(pair, "=")
@@ -122,7 +122,7 @@ func (s *sourceURL) applyQuery(query string) error {
 		}
 		switch {
 		case strings.Contains(written, "@"), unknown && strings.Contains(pair, "@"): // an unescaped ? in the password was parsed as the start of the query
-			return errSourcePassword
+			return errURLPassword
 		case unknown && afterPassword:
 			return errors.New("a parameter after the URL's password is unknown: remove it, or write any & in the password as %26")
 		case badEscape != nil:
@@ -160,7 +160,7 @@ var (
 )
 
 // applyParameter applies one query parameter. Its error is worded to follow "the URL's parameter NAME".
-func (s *sourceURL) applyParameter(name, value string) error {
+func (s *redisURL) applyParameter(name, value string) error {
 	setOnce := func(field *string) error {
 		if *field != "" && *field != value {
 			return errContradiction
