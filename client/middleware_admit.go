@@ -17,7 +17,7 @@ import (
 type hookHolder = admit.Holder[Result]
 
 func (c *Client) setMiddlewareHooks() {
-	*admit.HooksOf(c) = admit.Hooks[Result]{Check: c.admit, HoldLease: c.holdRequestLease, Refund: c.refundOrQueue, Watch: c.watchForMiddleware}
+	*admit.HooksOf(&c.hookHolder) = admit.Hooks[Result]{Check: c.admit, HoldLease: c.holdRequestLease, Refund: c.refundOrQueue, Watch: c.watchForMiddleware}
 }
 
 // admit checks the limits of an HTTP request for package httplimit. admit.Hooks describes its results.
