@@ -40,9 +40,10 @@ func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error
 		if end != nil {
 			return nil, end
 		}
-		if _, line, failed := bytes.Cut(out, []byte("-")); failed {
-			line, _, _ = bytes.Cut(line, []byte("\r"))
-			return nil, Error(line)
+		for ; len(out) > 0; out = out[resp.ReplySize(out):] {
+			if line, failed := resp.ErrorOf(out); failed {
+				return nil, Error(line)
+			}
 		}
 		skip = 0
 	}

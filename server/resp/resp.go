@@ -1,10 +1,11 @@
 // Package resp implements RESP, the Redis wire protocol. The Guard validates a client's input before the parser
-// reads it. The Writer encodes replies in RESP2 or RESP3, and Read decodes them.
+// reads it. The Writer encodes replies in RESP2 or RESP3. A Cursor decodes replies in memory. From a stream,
+// AppendReply copies a reply, and Read decodes one into a tree.
 //
 // Applications should not import it: use package client or any Redis client.
 //
-// The package knows no commands, starts no goroutines, and does no I/O except in Read. A Guard or Writer belongs to
-// one connection, and is not safe for concurrent use.
+// The package knows no commands, starts no goroutines, and does no I/O except in those two functions. A Guard or
+// Writer belongs to one connection, and is not safe for concurrent use.
 package resp
 
 // Versions of the protocol. A connection begins with RESP2; HELLO changes it.

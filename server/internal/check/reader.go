@@ -2,178 +2,22 @@ package check
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// ErrDamaged is returned for a malformed reply: one that is truncated, is not valid RESP or has the wrong shape for
-// the command. Such a reply may come from another node.
-var ErrDamaged = errors.New("malformed reply from the store")
-
-// ErrorReply is the text of a RESP error reply.
-type ErrorReply string
-
-func (e ErrorReply) Error() string { return string(e) }
-
-// Reader decodes replies in a single pass. A general parser would rescan each row once per enclosing array.
-type Reader struct {
-	replies   []byte
-	pos       int // read offset in replies
-	malformed bool
-}
-
-// NewReader returns a reader of RESP2 or RESP3 replies. The byte slices that the reader returns alias replies.
-func NewReader(replies []byte) Reader { return Reader{replies: replies} }
-
-// Rest returns the unread bytes.
-func (r *Reader) Rest() []byte { return r.replies[r.pos:] }
-
-// Err returns ErrDamaged if anything could not be read so far.
-func (r *Reader) Err() error {
-	if r.malformed {
-		return ErrDamaged
-	}
-	return nil
-}
-
-// parseNumber parses the integer or length that starts at b[at] and ends the line. next is the offset after the
-// line, or −1 if the line is malformed.
-func parseNumber(b []byte, at int) (n int64, next int) {
-	negative := at < len(b) && b[at] == '-'
-	if negative {
-		at++
-	}
-	for ; uint(at) < uint(len(b)) && b[at]-'0' <= 9; at++ {
-		n = 10*n + int64(b[at]-'0')
-	}
-	if at+2 > len(b) || b[at] != '\r' {
-		return 0, -1
-	}
-	if negative {
-		n = -n
-	}
-	return n, at + 2
-}
-
-// markMalformed flags the input as malformed and skips the rest. It returns 0, the kind that readValue reports for
-// such input.
-func (r *Reader) markMalformed() byte {
-	r.pos, r.malformed = len(r.replies), true
-	return 0
-}
-
-// readValue reads one value; for an array, it reads only the length. kind is the RESP type byte, '_' for a RESP3
-// null or a null bulk string, or 0 if the input is malformed.
-func (r *Reader) readValue() (kind byte, n int64, text []byte) {
-	b, at := r.replies, r.pos
-	if at >= len(b) {
-		return r.markMalformed(), 0, nil
-	}
-	kind = b[at]
-	if kind == '+' || kind == '-' || kind == '_' {
-		end := at + bytes.IndexByte(b[at:], '\r')
-		if end < at || end+2 > len(b) {
-			return r.markMalformed(), 0, nil
-		}
-		r.pos = end + 2
-		return kind, 0, b[at+1 : end]
-	}
-	n, at = parseNumber(b, at+1)
-	r.pos = at
-	switch {
-	case at < 0:
-	case kind == ':', kind == '*':
-		return kind, n, nil
-	case kind == '$' && n < 0:
-		return '_', 0, nil
-	case kind == '$' && n <= int64(len(b)-at)-2:
-		r.pos += int(n) + 2
-		return kind, 0, b[at : at+int(n)]
-	}
-	return r.markMalformed(), 0, nil
-}
-
-// Skip discards n values, including nested ones.
-func (r *Reader) Skip(n int64) {
-	for ; n > 0 && !r.malformed; n-- {
-		if kind, length, _ := r.readValue(); kind == '*' {
-			n += min(max(length, 0), int64(len(r.replies))+1)
-		}
-	}
-}
-
-// Integers reads the next len(dst) values into dst. If a value is not an integer, Err returns an error.
-func (r *Reader) Integers(dst []int64) {
-	b, at := r.replies, r.pos
-	for i := range dst {
-		if uint(at) >= uint(len(b)) || b[at] != ':' {
-			at = -1
-			break
-		}
-		dst[i], at = parseNumber(b, at+1)
-	}
-	r.pos = at
-	if at < 0 {
-		r.markMalformed()
-	}
-}
-
-// Text reads a string within an array. It returns nil for a null.
-func (r *Reader) Text() []byte {
-	kind, _, text := r.readValue()
-	if kind == '_' {
-		return nil
-	}
-	return text
-}
-
-// Array reads the length of an array. An error is an ErrorReply or ErrDamaged.
-func (r *Reader) Array() (int64, error) {
-	if b := r.Rest(); len(b) >= 4 && b[0] == '*' && b[1]-'0' <= 9 && b[2] == '\r' { // fast path: single-digit length
-		r.pos += 4
-		return int64(b[1] - '0'), nil
-	}
-	return r.readNumberOfKind('*')
-}
-
-// Number reads an integer. An error is an ErrorReply or ErrDamaged.
-func (r *Reader) Number() (int64, error) { return r.readNumberOfKind(':') }
-
-// NumberOrNull reads an integer within an array. It returns nil for a null.
-func (r *Reader) NumberOrNull() *int64 {
-	kind, n, _ := r.readValue()
-	if kind == ':' {
-		return &n
-	}
-	if kind != '_' {
-		r.markMalformed()
-	}
-	return nil
-}
-
-func (r *Reader) readNumberOfKind(want byte) (int64, error) {
-	switch kind, n, text := r.readValue(); kind {
-	case want:
-		return n, nil
-	case '-':
-		return 0, ErrorReply(text)
-	}
-	r.markMalformed()
-	return 0, ErrDamaged
-}
-
-// Rows reads the reply to a LIMIT, LIMITALL or ENFORCE, and appends its rows to dst. A reply of five integers, such
-// as REFUND's, can be read as a LIMIT reply without a reason. An error is an ErrorReply or ErrDamaged.
-func (r *Reader) Rows(cmd Command, dst []Row) ([]Row, error) {
-	dst, _, err := r.RowsAndBytes(cmd, dst)
+// ReadRows reads the reply to a LIMIT, LIMITALL or ENFORCE, and appends its rows to dst. A reply of five integers, such
+// as REFUND's, can be read as a LIMIT reply without a reason. An error is a resp.ErrorReply or
+// resp.ErrDamaged.
+func ReadRows(r *resp.Cursor, cmd Command, dst []Row) ([]Row, error) {
+	dst, _, err := ReadRowsAndBytes(r, cmd, dst)
 	return dst, err
 }
 
-// RowsAndBytes is like Rows, but also returns the encoded array of rows, for copying into another reply.
-func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byte, err error) {
+// ReadRowsAndBytes is like ReadRows, but also returns the encoded array of rows, for copying into another reply.
+func ReadRowsAndBytes(r *resp.Cursor, cmd Command, dst []Row) (rows []Row, encoded []byte, err error) {
 	count, extra := int64(1), int64(0)
 	if cmd == CmdLimitAll {
 		fields, err := r.Array()
@@ -181,18 +25,18 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 			return dst, nil, err
 		}
 		extra = fields - 4
-		r.skipSummary()
+		skipSummary(r)
 	}
-	begin := r.pos
+	encoded = r.Rest()
 	rows = dst
 	if cmd != CmdLimit {
 		count, err = r.Array()
 	}
 	for ; count > 0 && err == nil; count-- {
 		rows = slices.Grow(rows, 1)[:len(rows)+1]
-		err = r.readRow(cmd, &rows[len(rows)-1])
+		err = readRow(r, cmd, &rows[len(rows)-1])
 	}
-	encoded = r.replies[begin:r.pos]
+	encoded = encoded[:len(encoded)-len(r.Rest())]
 	r.Skip(extra)
 	if err == nil {
 		err = r.Err()
@@ -208,9 +52,9 @@ const allowedSummary = ":1\r\n:-1\r\n:0\r\n"
 
 // skipSummary skips the allowed, refused_by and wait_ms fields of a LIMITALL reply, which can be derived from the
 // rows.
-func (r *Reader) skipSummary() {
+func skipSummary(r *resp.Cursor) {
 	if b := r.Rest(); len(b) >= len(allowedSummary) && string(b[:len(allowedSummary)]) == allowedSummary {
-		r.pos += len(allowedSummary)
+		r.Discard(len(allowedSummary))
 		return
 	}
 	var summary [3]int64
@@ -218,7 +62,7 @@ func (r *Reader) skipSummary() {
 }
 
 // readRow reads one row, skipping any trailing fields added by a later release.
-func (r *Reader) readRow(cmd Command, row *Row) error {
+func readRow(r *resp.Cursor, cmd Command, row *Row) error {
 	fields, err := r.Array()
 	if err != nil {
 		return err
@@ -229,7 +73,7 @@ func (r *Reader) readRow(cmd Command, row *Row) error {
 		fields--
 	}
 	if fields < 5 {
-		r.markMalformed()
+		r.MarkMalformed()
 	}
 	var n [5]int64
 	r.Integers(n[:])
@@ -246,15 +90,6 @@ func (r *Reader) readRow(cmd Command, row *Row) error {
 		r.Skip(fields - 7)
 	}
 	return r.Err()
-}
-
-// ErrorOf returns the text of an error reply. ok is false if reply is not an error.
-func ErrorOf(reply []byte) (line ErrorReply, ok bool) {
-	if len(reply) == 0 || reply[0] != '-' {
-		return "", false
-	}
-	text, _, _ := bytes.Cut(reply[1:], []byte("\r"))
-	return ErrorReply(text), true
 }
 
 // OutcomeOf returns the outcome that a reply implies: NotApplied for CLUSTERDOWN, Unknown for INDETERMINATE, and

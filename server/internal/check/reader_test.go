@@ -21,19 +21,19 @@ func FuzzRow(f *testing.F) {
 		}
 		text = redcon.AppendBulkString(redcon.AppendString(text, "later"), problem)
 		text = redcon.AppendInt(redcon.AppendNull(redcon.AppendArray(text, 1)), 9)
-		r := NewReader(append(text, noise...))
-		got, err := r.Rows(CmdEnforce, nil)
+		r := resp.NewCursor(append(text, noise...))
+		got, err := ReadRows(&r, CmdEnforce, nil)
 		want := []Row{{Allowed: a, Limit: b, Remaining: 3, WaitMs: b, ResetMs: a, Reason: "later", Error: problem}}
 		if err != nil || !reflect.DeepEqual(got, want) || len(r.Rest()) != len(noise) {
 			t.Errorf("%q: %v %v, with %d bytes left", text, got, err, len(r.Rest()))
 		}
 		for _, cmd := range []Command{CmdLimit, CmdLimitAll, CmdEnforce} {
-			r = NewReader(noise)
-			_, _ = r.Rows(cmd, nil) // it must end, without a panic
+			r = resp.NewCursor(noise)
+			_, _ = ReadRows(&r, cmd, nil) // it must end, without a panic
 		}
 		for n := range min(len(text), 300) {
-			r = NewReader(text[:n])
-			if got, err := r.Rows(CmdEnforce, nil); err == nil {
+			r = resp.NewCursor(text[:n])
+			if got, err := ReadRows(&r, CmdEnforce, nil); err == nil {
 				t.Errorf("%q is read as %v", text[:n], got)
 			}
 		}
@@ -52,8 +52,8 @@ func TestRowsAreReadAsTheyWereWritten(t *testing.T) {
 		if head := "*4\r\n:0\r\n:1\r\n:500\r\n"; string(w.B[:len(head)]) != head {
 			t.Errorf("%q, want a denial by the second limit with its wait", w.B)
 		}
-		r := NewReader(w.B)
-		if got, err := r.Rows(CmdLimitAll, nil); err != nil || !reflect.DeepEqual(got, rows) || len(r.Rest()) > 0 {
+		r := resp.NewCursor(w.B)
+		if got, err := ReadRows(&r, CmdLimitAll, nil); err != nil || !reflect.DeepEqual(got, rows) || len(r.Rest()) > 0 {
 			t.Errorf("RESP%d: %+v, %v", proto, got, err)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -95,7 +94,7 @@ func (b *Batch) splitReplies() [][]byte {
 func splitReplies(replies []byte, n int) [][]byte {
 	all := make([][]byte, n)
 	for i := range all {
-		size := check.ReplySize(replies)
+		size := resp.ReplySize(replies)
 		all[i], replies = replies[:size], replies[size:]
 	}
 	return all

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // blockCache remembers blocks and bans from an upstream's replies, with their expiry, so that a sidecar still enforces
@@ -26,13 +27,13 @@ func (c blockCache) cacheBlocks(b *Batch, now func() int64) {
 		request := &b.Requests[i]
 		cmd := checkCommandOf(c.table, request)
 		if cmd == check.NoCommand {
-			replies = replies[check.ReplySize(replies):]
+			replies = replies[resp.ReplySize(replies):]
 			continue
 		}
-		reader := check.NewReader(replies)
-		rows, err := reader.Rows(cmd, buf[:0])
+		reader := resp.NewCursor(replies)
+		rows, err := check.ReadRows(&reader, cmd, buf[:0])
 		if err != nil {
-			replies = replies[check.ReplySize(replies):]
+			replies = replies[resp.ReplySize(replies):]
 			continue
 		}
 		replies = reader.Rest()

@@ -162,7 +162,7 @@ func (c *checkBatch) renderReplies(start int) {
 			rest = c.renderCheck(&w, i, rest)
 			continue
 		}
-		size := check.ReplySize(rest) // covers all remaining bytes if the last reply was truncated for being too large
+		size := resp.ReplySize(rest) // covers all remaining bytes if the last reply was truncated for being too large
 		w.B, rest = append(w.B, rest[:size]...), rest[size:]
 	}
 	b.Out = w.B
@@ -179,11 +179,11 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	var encodedRows []byte
 	rest, decidedHere := check.CutRowsInCall(replies)
 	if !decidedHere {
-		reader := check.NewReader(replies)
+		reader := resp.NewCursor(replies)
 		var err error
-		parsed.Rows, encodedRows, err = reader.RowsAndBytes(check.CmdLimitAll, parsed.Rows[:0])
+		parsed.Rows, encodedRows, err = check.ReadRowsAndBytes(&reader, check.CmdLimitAll, parsed.Rows[:0])
 		if err != nil || len(parsed.Rows) != len(parsed.Limits) {
-			size := check.ReplySize(replies)
+			size := resp.ReplySize(replies)
 			c.renderError(w, i, convertReaderError(err), replies[:size])
 			return replies[size:]
 		}
@@ -298,7 +298,7 @@ func (c *checkBatch) replaceClusterDownWithIndeterminate(start int) {
 	c.replies = append(c.replies[:0], b.Out[start:]...)
 	w := resp.Writer{B: b.Out[:start]}
 	for _, reply := range splitReplies(c.replies, len(b.Requests)) {
-		if line, _ := check.ErrorOf(reply); check.OutcomeOf(reply) == store.NotApplied {
+		if line, _ := resp.ErrorOf(reply); check.OutcomeOf(reply) == store.NotApplied {
 			w.Error(command.ErrIndeterminate(strings.TrimPrefix(string(line), command.ErrDown(""))))
 		} else {
 			w.B = append(w.B, reply...)

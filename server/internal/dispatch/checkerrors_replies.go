@@ -30,13 +30,14 @@ func MayHaveError(replies []byte) bool {
 // replies.
 func (e *CheckErrors) Reply(cmd *command.Command, reply []byte, client string) {
 	if len(reply) > 0 && reply[0] == '*' && cmd.Name == "exec" {
-		_, reply, _ = bytes.Cut(reply, []byte("\n"))
+		replies := resp.NewCursor(reply)
+		replies.Next()
+		reply = replies.Rest()
 		for len(reply) > 0 && reply[0] != '-' {
-			reply = reply[check.ReplySize(reply):]
+			reply = reply[resp.ReplySize(reply):]
 		}
 	}
-	if len(reply) > 0 && reply[0] == '-' {
-		line, _, _ := bytes.Cut(reply[1:], []byte("\r"))
+	if line, failed := resp.ErrorOf(reply); failed {
 		e.recordCommandError(cmd, string(line), client)
 	}
 }

@@ -124,7 +124,7 @@ func (d dispatcher) completePartialReplies() store.Outcome {
 	replies := splitReplies(bytes.Clone(b.Out[b.start:]), len(b.Requests))
 	b.Out = b.Out[:b.start]
 	for i, reply := range replies {
-		line, _ := check.ErrorOf(reply)
+		line, _ := resp.ErrorOf(reply)
 		switch check.OutcomeOf(reply) {
 		case store.NotApplied:
 			d.asker.outages().recordFailure(b.Why)

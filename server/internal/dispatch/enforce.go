@@ -10,6 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // errUndecided is reported when an upstream applied the failure mode "error" to a limit without giving a reason.
@@ -57,7 +58,7 @@ func (q *query) buildEnforceBatch(c *check.Check) *Error {
 
 // readEnforceReply reads the reply to ENFORCE. After an error the result has no limits.
 func (q *query) readEnforceReply(c *check.Check, reply []byte) (r result) {
-	reader := check.NewReader(reply)
+	reader := resp.NewCursor(reply)
 	rows, err := q.readRows(&reader, check.CmdEnforce, len(c.Limits))
 	if err != nil {
 		return failedResult(err)

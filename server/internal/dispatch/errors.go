@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Error explains why a check was not decided. Text is the message of the command's error reply.
@@ -63,7 +64,7 @@ var errorCodes = []struct {
 }
 
 // errCorruptReply reports an unparsable reply, which only a bug in a node can cause.
-var errCorruptReply = &Error{Text: check.ErrDamaged.Error(), Down: true}
+var errCorruptReply = &Error{Text: resp.ErrDamaged.Error(), Down: true}
 
 // parseError converts the text of an error reply to an Error.
 func parseError(line string) *Error {
@@ -81,9 +82,9 @@ func parseError(line string) *Error {
 	return e
 }
 
-// convertReaderError converts an error of a check.Reader.
+// convertReaderError converts an error of a resp.Cursor.
 func convertReaderError(err error) *Error {
-	if line, ok := errors.AsType[check.ErrorReply](err); ok {
+	if line, ok := errors.AsType[resp.ErrorReply](err); ok {
 		return parseError(string(line))
 	}
 	return errCorruptReply

@@ -105,14 +105,14 @@ func (q *query) addRequest(args [][]byte, modes ...policy.FailMode) *Error {
 }
 
 // sendTimedBatch sends q.batch to the store, reports the duration, and returns a reader for the replies.
-func (q *query) sendTimedBatch() check.Reader {
+func (q *query) sendTimedBatch() resp.Cursor {
 	begun := time.Since(epoch)
 	q.asker.Ask(q.batch)
 	q.reportDuration(begun)
 	for _, note := range q.batch.notes {
 		q.leftReceipts = q.leftReceipts || note == noteResent
 	}
-	return check.NewReader(q.batch.Out)
+	return resp.NewCursor(q.batch.Out)
 }
 
 // epoch is the origin for timing batches. time.Since reads one clock, whereas time.Now reads two.
@@ -126,8 +126,8 @@ func (q *query) reportDuration(begun time.Duration) {
 }
 
 // readRows reads one reply, which must have count rows. The rows are valid until the next call.
-func (q *query) readRows(replies *check.Reader, cmd check.Command, count int) ([]check.Row, *Error) {
-	rows, err := replies.Rows(cmd, q.rows[:0])
+func (q *query) readRows(replies *resp.Cursor, cmd check.Command, count int) ([]check.Row, *Error) {
+	rows, err := check.ReadRows(replies, cmd, q.rows[:0])
 	q.rows = rows
 	if err != nil || len(rows) != count {
 		cause := convertReaderError(err)

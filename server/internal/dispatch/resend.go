@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Retry durations, in multiples of Asker.Timeout.
@@ -181,7 +182,7 @@ func settlesAnyID(cmd *command.Command, args [][]byte, ids map[string]bool) bool
 // foundAllReceipts reports whether a SETTLE found a receipt for every entry, that is, its reply contains no 0.
 // Retrying an earlier request then cannot change the SETTLE's result.
 func foundAllReceipts(reply []byte) bool {
-	reader, count := check.NewReader(reply), int64(1)
+	reader, count := resp.NewCursor(reply), int64(1)
 	if len(reply) > 0 && reply[0] == '*' {
 		count, _ = reader.Array()
 	}

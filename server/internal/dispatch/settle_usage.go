@@ -3,7 +3,7 @@ package dispatch
 import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Settle sets the final costs of the request with the given ID and releases its leases, as SETTLE does. known[i]
@@ -76,7 +76,7 @@ func (a *Asker) Periods(name, key string) ([]Period, error) {
 	return periods, nil
 }
 
-func readPeriod(reply *check.Reader) (p Period, ok bool) {
+func readPeriod(reply *resp.Cursor) (p Period, ok bool) {
 	var n [6]int64
 	fields, _ := reply.Array()
 	name := reply.Text()
@@ -94,10 +94,10 @@ func readPeriod(reply *check.Reader) (p Period, ok bool) {
 }
 
 // sendCommand sends one command as the first batch of the query, and returns a reader of its reply.
-func (q *query) sendCommand(args [][]byte) (check.Reader, *Error) {
+func (q *query) sendCommand(args [][]byte) (resp.Cursor, *Error) {
 	if err := q.addRequest(args); err != nil {
-		return check.Reader{}, err
+		return resp.Cursor{}, err
 	}
 	q.asker.Ask(q.batch)
-	return check.NewReader(q.batch.Out), nil
+	return resp.NewCursor(q.batch.Out), nil
 }

@@ -2,57 +2,53 @@
 package resptest
 
 import (
+	"bufio"
 	"bytes"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Text parses the first RESP value in b and formats it readably: maps in braces, sets in angle brackets, arrays in
 // brackets. It fails the test if the value is malformed.
 func Text(t testing.TB, b []byte) (text string, rest []byte) {
 	t.Helper()
-	line, rest, ok := bytes.Cut(b, []byte("\r\n"))
-	if !ok || len(line) == 0 || bytes.ContainsAny(line, "\r\n") {
-		t.Fatalf("invalid RESP line: %q", b)
-	}
-	switch line[0] {
-	case '+', ':', '-', ',', '#', '_':
-		return string(line), rest
-	}
-	n, err := strconv.Atoi(string(line[1:]))
+	reply, err := resp.AppendReply(nil, bufio.NewReaderSize(bytes.NewReader(b), len(b)), len(b))
 	if err != nil {
-		t.Fatalf("invalid RESP length: %q", line)
+		t.Fatalf("%v: %q", err, b)
 	}
-	switch line[0] {
-	case '$', '=':
-		if n == -1 {
-			return "nil", rest
-		}
-		if len(rest) < n+2 || string(rest[n:n+2]) != "\r\n" {
-			t.Fatalf("unterminated bulk string: %q", b)
-		}
-		return string(rest[:n]), rest[n+2:]
-	case '*', '~', '%':
-		if n == -1 {
-			return "nil", rest
-		}
-		open, end := "[", "]"
-		switch line[0] {
-		case '~':
-			open, end = "<", ">"
-		case '%':
-			open, end = "{", "}"
-			n *= 2
-		}
-		var parts []string
-		for range n {
-			var part string
-			part, rest = Text(t, rest)
-			parts = append(parts, part)
-		}
-		return open + strings.Join(parts, " ") + end, rest
+	c := resp.NewCursor(reply)
+	text = formatValue(t, &c)
+	if c.Err() != nil {
+		t.Fatalf("invalid RESP: %q", reply)
 	}
-	t.Fatalf("unknown RESP type: %q", line)
-	return "", nil
+	return text, b[len(reply):]
+}
+
+var brackets = map[byte]string{'*': "[]", '~': "<>", '%': "{}"}
+
+func formatValue(t testing.TB, c *resp.Cursor) string {
+	t.Helper()
+	kind, n, text := c.Next()
+	switch {
+	case kind == ':':
+		return ":" + strconv.FormatInt(n, 10)
+	case n < 0:
+		return "nil"
+	case kind == '$', kind == '=':
+		return string(text)
+	case bytes.ContainsRune(text, '\r'):
+		t.Fatalf("invalid RESP line: %q", text)
+	case brackets[kind] == "":
+		return string(kind) + string(text)
+	case kind == '%':
+		n *= 2
+	}
+	parts := make([]string, n)
+	for i := range parts {
+		parts[i] = formatValue(t, c)
+	}
+	return brackets[kind][:1] + strings.Join(parts, " ") + brackets[kind][1:]
 }

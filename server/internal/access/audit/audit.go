@@ -17,6 +17,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/command"
 	"github.com/stint-dev/stint/server/internal/logqueue"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Line describes one change.
@@ -186,12 +187,11 @@ func formatRedactedCommand(cmd *command.Command, args [][]byte) string {
 // SetResult sets l.Result from a reply: "ok", or the error code. The error message is omitted because it may quote
 // a secret. With the code INDETERMINATE, the change may have been applied.
 func (l *Line) SetResult(reply []byte) {
-	if !bytes.HasPrefix(reply, []byte("-")) {
+	line, failed := resp.ErrorOf(reply)
+	if !failed {
 		countsOnce := strings.HasPrefix(l.Action, "GRANT ") || strings.HasPrefix(l.Action, "GAP ACCEPT ")
 		l.Result, l.Repeat = "ok", countsOnce && bytes.HasPrefix(reply, []byte(":0\r\n"))
 		return
 	}
-	line, _, _ := bytes.Cut(reply, []byte("\r"))
-	word, _, _ := bytes.Cut(line, []byte(" "))
-	l.Result = string(word[1:])
+	l.Result, _, _ = strings.Cut(string(line), " ")
 }

@@ -240,7 +240,7 @@ func (c *batchRunner) runScanStep(m *store.ShardMap, r *store.Request) result {
 		return got
 	}
 	reply := replyElements(got.reply)
-	next := replyInt(elementAt(reply, 0))
+	next, _ := strconv.ParseInt(string(replyText(elementAt(reply, 0))), 10, 64)
 	if next != 0 {
 		next |= int64(m.Shards[at].ID) << cursorBits
 	} else if at+1 < len(m.Shards) {

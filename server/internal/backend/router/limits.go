@@ -132,7 +132,7 @@ func (c *batchRunner) runCrossShard(r *store.Request, modes [][]policy.FailMode,
 	if s.charged && s.failure.outcome == store.NotApplied {
 		s.failure.outcome = store.Unknown // partly charged, so safe to retry only with request IDs
 	}
-	line, _ := check.ErrorOf(s.failure.reply)
+	line, _ := resp.ErrorOf(s.failure.reply)
 	wasRepeat := slices.ContainsFunc(s.rows, func(r limitState) bool { return r.Reason == check.ReasonRepeat })
 	if s.charged && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // CHECK retries after OOM, and must know that its first attempt was partly charged
 		return errorResult(string(line) + check.PartlyCharged)
@@ -268,8 +268,8 @@ func (s *crossShardCheck) sendLimits(limits []int, prepare bool) {
 
 // readRows stores the rows of a shard's reply in s.rows. An error reply fails the whole request.
 func (s *crossShardCheck) readRows(limits []int, r result) {
-	reader := check.NewReader(r.reply)
-	rows, err := reader.Rows(s.command, nil)
+	reader := resp.NewCursor(r.reply)
+	rows, err := check.ReadRows(&reader, s.command, nil)
 	if err != nil || len(rows) != len(limits) {
 		s.failure = r
 		if r.ok() {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Requests are sent in rounds, with one batch per shard. A batch is retried only if its shard does not own a hash
@@ -233,7 +233,7 @@ func (c *batchRunner) collectResults(p *shardBatch) int {
 	for k, i := range p.items[:len(p.Requests)] {
 		size := len(rest) // do not parse the last reply, which the shard may have truncated because of its size
 		if k < len(p.Requests)-1 {
-			size = check.ReplySize(rest)
+			size = resp.ReplySize(rest)
 		}
 		c.results[i], rest = result{reply: rest[:size]}, rest[size:]
 	}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -247,7 +246,7 @@ func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
 		return errors.New("received unsolicited data " + policy.Quote(text))
 	}
 	for len(call.ends) < call.count {
-		call.replies, err = check.ReadReply(call.replies, r, maxReply)
+		call.replies, err = resp.AppendReply(call.replies, r, maxReply)
 		if err != nil {
 			return err
 		}

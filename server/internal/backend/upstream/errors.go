@@ -1,13 +1,13 @@
 package upstream
 
 import (
-	"bytes"
 	"errors"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 var errClosed = errors.New("the sidecar is stopping")
@@ -22,10 +22,10 @@ const maxError = 512
 
 // errorFromReply converts an error reply to a replyError. It returns nil for any other reply.
 func errorFromReply(reply []byte) error {
-	if len(reply) == 0 || reply[0] != '-' {
+	line, failed := resp.ErrorOf(reply)
+	if !failed {
 		return nil
 	}
-	line, _, _ := bytes.Cut(reply[1:], []byte("\r"))
 	return replyError(line[:min(len(line), maxError)])
 }
 

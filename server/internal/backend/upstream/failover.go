@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command/billing"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // unwrapFallbackReply splits a reply produced by a node's failure mode into the inner reply and the underlying
@@ -28,8 +29,8 @@ func (s *Store) countFallbackUsage(r *store.Request, reply []byte) {
 // hasFailureModeRow reports whether any row of a LIMITALL reply came from a failure mode. When some of the limits'
 // shards were available, the reply is not marked as a fallback, so the rows must be checked.
 func hasFailureModeRow(reply []byte) bool {
-	reader := check.NewReader(reply)
-	rows, _ := reader.Rows(check.CmdLimitAll, nil) // an error reply has no rows
+	reader := resp.NewCursor(reply)
+	rows, _ := check.ReadRows(&reader, check.CmdLimitAll, nil) // an error reply has no rows
 	return slices.ContainsFunc(rows, func(r check.Row) bool { return r.Reason.IsFailureMode() })
 }
 

@@ -68,8 +68,8 @@ func (s *Store) markAddressesUnblocked(w *batchScratch, b *store.Batch, sentAfte
 		a := &w.addresses[i]
 		if i == 0 || a.forwarded != w.addresses[i-1].forwarded {
 			f := &w.forwarded[a.forwarded]
-			reader := check.NewReader(f.call.reply(f.last))
-			rows, _ = reader.Rows(check.CommandNamed(s.table.All[b.Requests[f.request].Cmd].Name), buf[:0]) // an error reply has no rows
+			reader := resp.NewCursor(f.call.reply(f.last))
+			rows, _ = check.ReadRows(&reader, check.CommandNamed(s.table.All[b.Requests[f.request].Cmd].Name), buf[:0]) // an error reply has no rows
 		}
 		if a.row < len(rows) {
 			s.borrower.Clear(&a.key, sentAfter, string(rows[a.row].Reason))

@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/engine/unrecorded"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // This file counts the usage that failure modes have allowed. Such usage is missing from the usage history, so it is
@@ -68,8 +69,8 @@ func (a FallbackReply) Count(state *engine.Keyspace, now int64) {
 		return
 	}
 	var buf [8]check.Row
-	reader := check.NewReader(a.Reply)
-	rows, err := reader.Rows(a.Command, buf[:0])
+	reader := resp.NewCursor(a.Reply)
+	rows, err := check.ReadRows(&reader, a.Command, buf[:0])
 	if err != nil {
 		return
 	}

@@ -113,10 +113,10 @@ func (c *Courier) sendBatch(deliveries []unrecorded.Delivery) (sent int, pause t
 	pause = pauseAfterSuccess
 	replies := b.Out
 	for _, d := range deliveries[:len(b.Requests)] {
-		size := check.ReplySize(replies)
+		size := resp.ReplySize(replies)
 		reply := replies[:size]
 		replies = replies[size:]
-		line, failed := check.ErrorOf(reply)
+		line, failed := resp.ErrorOf(reply)
 		switch {
 		case !failed:
 			c.Tally.Confirm(d.Bucket)

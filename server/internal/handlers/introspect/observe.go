@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
 	"github.com/stint-dev/stint/server/internal/dispatch"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // A command takes a fraction of a microsecond, so reading the clock for each would be too expensive. The unit of
@@ -50,7 +50,7 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 	for i := 0; i < len(b.Requests) && len(replies) > 0; i++ {
 		cmd, reply := b.Requests[i].Cmd, replies
 		if i < len(b.Requests)-1 { // the last reply needs no parsing; scripts and EXEC run alone, so their replies are never parsed
-			reply = replies[:check.ReplySize(replies)]
+			reply = replies[:resp.ReplySize(replies)]
 		}
 		replies = replies[len(reply):]
 		if remote && reply[0] == '-' && !bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")) && !bytes.HasPrefix(reply, []byte("-INDETERMINATE ")) {

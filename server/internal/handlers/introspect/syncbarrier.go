@@ -8,7 +8,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/access/audit"
-	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -88,7 +87,7 @@ func (p *PendingSync) Add(b *store.Batch, from int) {
 		last--
 	}
 	for _, r := range b.Requests[:last+1] {
-		to := from + check.ReplySize(b.Out[from:])
+		to := from + resp.ReplySize(b.Out[from:])
 		if r.Audited {
 			p.changes = append(p.changes, auditedReply{cmd: r.Cmd, from: from, to: to})
 		}

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
@@ -9,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/access/acl"
 	"github.com/stint-dev/stint/server/internal/access/audit"
 	"github.com/stint-dev/stint/server/internal/backend/upstream"
-	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // Audit lines are written by the node that the client is connected to, because only that node also sees changes
@@ -75,7 +74,7 @@ func (s *Session) auditLines(requests []store.Request) (lines []audit.Line) {
 func (s *Session) auditBatch(lines []audit.Line, replies []byte) {
 	for i := 0; i < len(lines) && len(replies) > 0; i++ {
 		s.server.Audit.Write(lines[i], replies)
-		replies = replies[check.ReplySize(replies):]
+		replies = replies[resp.ReplySize(replies):]
 	}
 }
 
@@ -87,7 +86,8 @@ func (s *Session) auditExec(lines []audit.Line, reply []byte) {
 			s.server.Audit.Write(line, reply)
 		}
 	case reply[0] == '*' && reply[1] != '-': // a null reply means that a watched key changed and nothing ran
-		_, replies, _ := bytes.Cut(reply, []byte("\n"))
-		s.auditBatch(lines, replies)
+		replies := resp.NewCursor(reply)
+		replies.Next()
+		s.auditBatch(lines, replies.Rest())
 	}
 }

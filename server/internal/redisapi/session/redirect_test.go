@@ -11,9 +11,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/handlers/discovery"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // recorder is a store that keeps what it runs.
@@ -60,7 +60,7 @@ func onClusterPort(t testing.TB, leads bool) (*Session, *recorder, *introspect.S
 // gist returns the first word of each reply.
 func gist(replies string) string {
 	var all []string
-	for b := []byte(replies); len(b) > 0; b = b[check.ReplySize(b):] {
+	for b := []byte(replies); len(b) > 0; b = b[resp.ReplySize(b):] {
 		all = append(all, string(b[1:bytes.IndexAny(b, " \r")]))
 	}
 	return strings.Join(all, " ")

@@ -5,8 +5,8 @@ import (
 	"cmp"
 
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // sharedBatch combines consecutive scripts, transactions and plain commands of a pipeline into one batch, because
@@ -155,7 +155,7 @@ func (s *Session) runSharedBatch(w *pipelineWork, out []byte) ([]byte, error) {
 		w.next += span
 		size := len(replies) // do not parse the last reply for its size: an oversized reply may be truncated
 		if i < ran-1 {
-			size = check.ReplySize(replies)
+			size = resp.ReplySize(replies)
 		}
 		if s.maxOutput > 0 && size > s.maxOutput {
 			return out, &replyTooLargeError{s.commandAt(b.requests[i].Cmd).FullName(), size, s.maxOutput}

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -148,16 +147,12 @@ func (s *Session) runWatch(w *pipelineWork, item *store.Request, out []byte) []b
 	item.DB, item.Proto = s.conn.DB, s.conn.Proto
 	t.request[0] = *item
 	out, _ = s.runBatch(w, t.request[:], out)
-	reply := out[before:]
-	if len(reply) == 0 || reply[0] != '*' {
+	hashes := resp.NewCursor(out[before:])
+	if kind, _, _ := hashes.Next(); kind != '*' {
 		return out // the store replied with an error
 	}
-	_, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	for _, key := range item.Args[1:] {
-		_, rest, _ = bytes.Cut(rest, []byte("\r\n"))
-		var hash []byte
-		hash, rest, _ = bytes.Cut(rest, []byte("\r\n"))
-		kept := t.copyArgs([][]byte{key, hash})
+		kept := t.copyArgs([][]byte{key, hashes.Text()})
 		t.watched = append(t.watched, watchedKey{s.conn.DB, kept[0], kept[1]})
 	}
 	r.B = out[:before]

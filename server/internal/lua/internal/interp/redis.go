@@ -1,7 +1,6 @@
 package interp
 
 import (
-	"bytes"
 	"strconv"
 	"strings"
 
@@ -223,94 +222,56 @@ func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 	}
 	m.Work(len(m.output) >> 4)
 	m.chargeCommandTime()
-	r := replyReader{m, m.output}
-	v := r.readValue()
+	reply := resp.NewCursor(m.output)
+	v := m.readReply(&reply)
 	if raise && m.output[0] == '-' {
 		panic(scriptError{v})
 	}
 	m.Stack = append(m.Stack, v)
 }
 
-// replyReader converts a RESP reply to Lua values. It assumes that the reply is well formed.
-type replyReader struct {
-	m    *Machine
-	rest []byte
-}
-
-// readLine consumes the rest of the line, and returns it without the CRLF.
-func (r *replyReader) readLine() []byte {
-	i := bytes.IndexByte(r.rest, '\r')
-	line := r.rest[:i]
-	r.rest = r.rest[i+2:]
-	return line
-}
-
-// readInt consumes the rest of the line, and parses it as an integer.
-func (r *replyReader) readInt() int64 {
-	line, i := r.rest, 0
-	n, negative := int64(0), line[0] == '-'
-	if negative {
-		line = line[1:]
+// readReply converts the next reply to a Lua value. It assumes that the reply is well formed.
+func (m *Machine) readReply(reply *resp.Cursor) Value {
+	kind, number, text := reply.Next()
+	if kind == ':' {
+		return Number(float64(number))
 	}
-	for ; line[i] != '\r'; i++ {
-		n = n*10 + int64(line[i]-'0')
+	n := int(number)
+	if n < 0 { // a null of RESP2
+		return Value{Kind: KindFalse}
 	}
-	r.rest = line[i+2:]
-	if negative {
-		return -n
-	}
-	return n
-}
-
-func (r *replyReader) readValue() Value {
-	m, kind := r.m, r.rest[0]
-	r.rest = r.rest[1:]
 	switch kind {
-	case ':':
-		return Number(float64(r.readInt()))
-	case '$', '=':
-		n := r.readInt()
-		if n < 0 {
-			return Value{Kind: KindFalse}
-		}
-		text := r.rest[:n]
-		r.rest = r.rest[n+2:]
-		if kind == '$' {
-			return m.NewString(text)
-		}
+	case '$':
+		return m.NewString(text)
+	case '=':
 		t := m.NewTable(0, 2)
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("string")), m.NewString(text[4:]))
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("format")), m.NewString(text[:3]))
 		return m.newSingleFieldTable("verbatim_string", t)
 	case '+':
-		return m.newSingleFieldTable("ok", m.NewString(r.readLine()))
+		return m.newSingleFieldTable("ok", m.NewString(text))
 	case '-':
 		// Redis sets ignore_error_stats_update to mark an error as already counted in its stats. stint never reads
 		// the field, but scripts can see it.
 		t := m.NewTable(0, 2)
-		m.Set(&m.Tables[t.Bits], m.NewString([]byte("err")), m.NewString(r.readLine()))
+		m.Set(&m.Tables[t.Bits], m.NewString([]byte("err")), m.NewString(text))
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("ignore_error_stats_update")), Value{Kind: KindTrue})
 		return t
 	case '*', '>':
-		n := int(r.readInt())
-		if n < 0 {
-			return Value{Kind: KindFalse}
-		}
 		m.Work(n)
 		t := m.NewTable(n, 0)
 		for i := range n {
-			v := r.readValue()
+			v := m.readReply(reply)
 			m.Tables[t.Bits].list[i] = v
 		}
 		return t
 	case '%', '~':
-		n := int(r.readInt())
 		m.Work(n)
 		t := m.NewTable(0, 0)
 		for range n {
-			k, v := r.readValue(), Value{Kind: KindTrue}
+			k, v := m.readReply(reply), Value{Kind: KindTrue}
 			if kind == '%' {
-				v = r.readValue()
+				v = m.readReply(reply)
 			}
 			m.Set(&m.Tables[t.Bits], k, v)
 		}
@@ -319,16 +280,15 @@ func (r *replyReader) readValue() Value {
 		}
 		return m.newSingleFieldTable("set", t)
 	case '#':
-		return Boolean(r.readLine()[0] == 't')
+		return Boolean(text[0] == 't')
 	case ',':
-		f, err := strconv.ParseFloat(string(r.readLine()), 64)
+		f, err := strconv.ParseFloat(string(text), 64)
 		_ = err // the server formatted this double itself, so it is valid
 		return m.newSingleFieldTable("double", Number(f))
 	case '(':
-		return m.newSingleFieldTable("big_number", m.NewString(r.readLine()))
+		return m.newSingleFieldTable("big_number", m.NewString(text))
 	}
-	r.readLine() // '_', the RESP3 null
-	return Value{}
+	return Value{} // '_', the null of RESP3
 }
 
 // unknownCommandError returns the error for a command that stint lacks. If Redis has the command, the error

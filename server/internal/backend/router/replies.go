@@ -1,21 +1,17 @@
 package router
 
 import (
-	"bytes"
-	"strconv"
-
-	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file decodes RESP replies from shards. The functions do not validate a reply, but do not panic on a
-// malformed one.
+// This file takes the replies of shards apart, and joins them. A malformed reply yields empty or truncated parts.
 
 // replyElements returns the replies within an array, or the keys and values of a map.
 func replyElements(reply []byte) (all [][]byte) {
-	_, rest, _ := bytes.Cut(reply, []byte("\r\n"))
-	for len(rest) > 0 && (reply[0] == '*' || reply[0] == '%') {
-		size := check.ReplySize(rest)
+	c := resp.NewCursor(reply)
+	kind, _, _ := c.Next()
+	for rest := c.Rest(); len(rest) > 0 && (kind == '*' || kind == '%'); {
+		size := resp.ReplySize(rest)
 		all, rest = append(all, rest[:size]), rest[size:]
 	}
 	return all
@@ -29,20 +25,16 @@ func elementAt(all [][]byte, i int) []byte {
 	return nil
 }
 
-// replyText returns the payload of an integer, string or error reply.
+// replyText returns the text of a string or error reply.
 func replyText(reply []byte) []byte {
-	line, rest, _ := bytes.Cut(reply, []byte("\r\n"))
-	switch {
-	case len(line) == 0:
-		return nil
-	case line[0] == '$':
-		return bytes.TrimSuffix(rest, []byte("\r\n"))
-	}
-	return line[1:]
+	c := resp.NewCursor(reply)
+	return c.Text()
 }
 
+// replyInt returns the value of an integer reply, or 0 for any other reply.
 func replyInt(reply []byte) int64 {
-	n, _ := strconv.ParseInt(string(replyText(reply)), 10, 64)
+	c := resp.NewCursor(reply)
+	n, _ := c.Number()
 	return n
 }
 
