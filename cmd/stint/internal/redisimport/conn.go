@@ -1,7 +1,6 @@
 package redisimport
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"net"
@@ -10,108 +9,62 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/internal/respclient"
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// conn sends pipelines to one server. It never retries, because only its caller knows what is safe to repeat: a
-// SCAN cursor, for example, means nothing to a server that has restarted.
+// conn is a client whose errors name the server, and say whether a retry can help.
 type conn struct {
-	name    string // names the server in error messages
-	nc      net.Conn
-	timeout time.Duration
-	r       *bufio.Reader
-	out     resp.Writer
-	queued  int
+	*respclient.Client
+	name    string
 	replies []resp.Reply
-
-	maxReceived, received int // limit and count of reply bytes for one pipeline; a limit of 0 means unlimited
 }
 
 var (
 	// ErrClosed means that a server has closed the connection.
 	ErrClosed = errors.New("has closed the connection")
 
-	errOversized  = errors.New("the replies are too large")
 	errRedirected = errors.New("no longer has some of its slots")
 )
 
 func newConn(name string, nc net.Conn, timeout time.Duration) *conn {
-	c := &conn{name: name, nc: nc, timeout: timeout}
-	c.r = bufio.NewReaderSize(c, 64<<10)
+	c := &conn{Client: respclient.New(nc), name: name}
+	c.IdleTimeout = timeout
 	return c
 }
 
-// Read implements io.Reader. The timeout applies to each read, not to the whole pipeline.
-func (c *conn) Read(p []byte) (int, error) {
-	if c.maxReceived > 0 && c.received > c.maxReceived {
-		return 0, errOversized
-	}
-	_ = c.nc.SetReadDeadline(time.Now().Add(c.timeout))
-	n, err := c.nc.Read(p)
-	c.received += n
-	return n, err
-}
-
-func (c *conn) close() { _ = c.nc.Close() }
-
-// queue adds a command to the pipeline.
-func (c *conn) queue(args ...string) { c.queueWithTail(nil, args...) }
-
-// queueWithTail adds a command to the pipeline. The command consists of args followed by tail.
-func (c *conn) queueWithTail(tail []string, args ...string) {
-	c.out.Array(len(args) + len(tail))
-	for _, word := range args {
-		c.out.BulkString(word)
-	}
-	for _, word := range tail {
-		c.out.BulkString(word)
-	}
-	c.queued++
-}
+func (c *conn) close() { _ = c.Conn.Close() }
 
 // flush sends the pipeline and returns the replies, which are valid until the next call. Error replies are returned
 // like other replies, unless they call for a retry (such as LOADING or MOVED). In that case flush closes the
 // connection and returns a transientError.
-func (c *conn) flush() ([]resp.Reply, error) {
-	out, n := c.out.B, c.queued
-	c.out.B, c.queued, c.received = out[:0], 0, 0
+func (c *conn) flush() (_ []resp.Reply, err error) {
 	clear(c.replies)
-	c.replies = c.replies[:0]
-	if n == 0 {
-		return nil, nil
-	}
-	// Write concurrently, because a server may stop reading until its replies are read.
-	sent := make(chan struct{})
-	go func() {
-		defer close(sent)
-		_, _ = c.nc.Write(out) // if the write fails, readReplies fails too
-	}()
-	err := c.readReplies(n)
-	if err != nil {
-		c.close()
-	}
-	<-sent
+	c.replies, err = c.Flush(c.replies[:0], func(r resp.Reply, readErr error) error {
+		err := c.classifyFailure(r, readErr)
+		if err != nil {
+			c.close()
+		}
+		return err
+	})
 	return c.replies, err
 }
 
-func (c *conn) readReplies(n int) error {
-	for range n {
-		r, err := resp.Read(c.r)
-		switch {
-		case errors.Is(err, resp.ErrNoRedis), errors.Is(err, errOversized):
-			return fmt.Errorf("%s: %w", c.name, err)
-		case errors.Is(err, os.ErrDeadlineExceeded):
-			return transientError{fmt.Errorf("%s has not responded for %v (--timeout)", c.name, c.timeout)}
-		case err != nil:
-			return transientError{fmt.Errorf("%s %w: %w", c.name, ErrClosed, err)}
-		}
-		switch errorCode(r) {
-		case "CLUSTERDOWN", "INDETERMINATE", "LOADING", "MASTERDOWN", "BUSY", "TRYAGAIN", "NOSCRIPT":
-			return transientError{c.replyError(r)}
-		case "MOVED", "ASK":
-			return transientError{fmt.Errorf("%s %w", c.name, errRedirected)}
-		}
-		c.replies = append(c.replies, r)
+// classifyFailure returns the error with which a read ends the pipeline, or nil.
+func (c *conn) classifyFailure(r resp.Reply, err error) error {
+	switch {
+	case errors.Is(err, resp.ErrNoRedis), errors.Is(err, respclient.ErrOversized):
+		return fmt.Errorf("%s: %w", c.name, err)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return transientError{fmt.Errorf("%s has not responded for %v (--timeout)", c.name, c.IdleTimeout)}
+	case err != nil:
+		return transientError{fmt.Errorf("%s %w: %w", c.name, ErrClosed, err)}
+	}
+	switch errorCode(r) {
+	case "CLUSTERDOWN", "INDETERMINATE", "LOADING", "MASTERDOWN", "BUSY", "TRYAGAIN", "NOSCRIPT":
+		return transientError{c.replyError(r)}
+	case "MOVED", "ASK":
+		return transientError{fmt.Errorf("%s %w", c.name, errRedirected)}
 	}
 	return nil
 }
@@ -132,7 +85,7 @@ func (c *conn) flushAndCheck() ([]resp.Reply, error) {
 
 // do runs one command. An error reply is returned as an error.
 func (c *conn) do(args ...string) (resp.Reply, error) {
-	c.queue(args...)
+	c.Queue(args...)
 	replies, err := c.flushAndCheck()
 	if err != nil {
 		return resp.Reply{}, err

@@ -112,7 +112,7 @@ func (r *envoyResolver) loadClockAndRules(c *conn) (err error) {
 	if err != nil {
 		return err
 	}
-	c.queue("REVISION", "GET")
+	c.Queue("REVISION", "GET")
 	replies, err := c.flush()
 	if err != nil {
 		return err
@@ -196,7 +196,7 @@ func (w *targetWriter) raiseCounters(page []*contribution) error {
 	}
 	page = slices.DeleteFunc(slices.Clone(page), func(s *contribution) bool { return s.done })
 	for _, s := range page {
-		w.c.queue("EVALSHA", raiseSHA, "2", s.Key, receiptKey(s.Key, s.from.name),
+		w.c.Queue("EVALSHA", raiseSHA, "2", s.Key, receiptKey(s.Key, s.from.name),
 			formatInt(s.Limit), formatInt(s.Period), formatInt(s.from.start+s.Period), formatInt(s.from.count), formatInt(s.floor), dryRun)
 	}
 	replies, err := w.c.flush()

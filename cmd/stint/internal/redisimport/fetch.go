@@ -23,7 +23,7 @@ const (
 // window.
 func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entry)) (found, rejected []*entry, err error) {
 	replies, now, err := r.runTwoCommandsPerKey(entries, func(e *entry) {
-		r.c.queue("PTTL", e.key)
+		r.c.Queue("PTTL", e.key)
 		queueRead(e)
 	})
 	if err != nil {
@@ -59,7 +59,7 @@ func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entr
 // again. Many limiters send EXPIRE after INCR, and a copy taken between the two would deny requests forever.
 // Reading in a transaction does not prevent that race.
 func (r *sourceReader) confirmNoTTL(entries []*entry) ([]*entry, error) {
-	return r.filterByReply(entries, func(e *entry) { r.c.queue("PTTL", e.key) }, func(e *entry, ttl resp.Reply) bool {
+	return r.filterByReply(entries, func(e *entry) { r.c.Queue("PTTL", e.key) }, func(e *entry, ttl resp.Reply) bool {
 		if parseIntOrZero(ttl.Text) != never {
 			r.retry = append(r.retry, e)
 		}
@@ -101,11 +101,11 @@ func (r *sourceReader) readInTransactions(entries []*entry, queuePair func(*entr
 		perTransaction = 1
 	}
 	for group := range slices.Chunk(entries, perTransaction) {
-		r.c.queue("MULTI")
+		r.c.Queue("MULTI")
 		for _, e := range group {
 			queuePair(e)
 		}
-		r.c.queue("EXEC")
+		r.c.Queue("EXEC")
 	}
 	replies, err := r.c.flush()
 	if err != nil {

@@ -62,8 +62,8 @@ func (s *fingerprintSet) hasNear(fp, steps uint64) bool {
 }
 
 func (s *fingerprintSet) load(c *conn) error {
-	c.queue("SELECT", "0")
-	c.queue("GET", lastChunkKey)
+	c.Queue("SELECT", "0")
+	c.Queue("GET", lastChunkKey)
 	replies, err := c.flushAndCheck()
 	if err != nil {
 		return err
@@ -122,8 +122,8 @@ redis.call('PEXPIRE', KEYS[1], ARGV[1])
 return n`
 
 func runAndRenewTTL(c *conn, command, key string, args []string) (string, error) {
-	c.queue("SELECT", "0")
-	c.queueWithTail(args, "EVAL", renewTTLScript, "1", key, formatInt(fingerprintTTL.Milliseconds()), command)
+	c.Queue("SELECT", "0")
+	c.QueueWithTail(args, "EVAL", renewTTLScript, "1", key, formatInt(fingerprintTTL.Milliseconds()), command)
 	replies, err := c.flushAndCheck()
 	if err != nil {
 		return "", err

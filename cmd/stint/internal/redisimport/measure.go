@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/stint-dev/stint/cmd/stint/internal/respclient"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -14,10 +15,10 @@ const (
 
 // dropOversized estimates the size of each value, and removes the entries that are known to be too large, so that
 // the source need not send huge replies. Sizes are only hints: a key that cannot be measured is still read, subject
-// to conn.maxReceived.
+// to Client.MaxReceived.
 func (r *sourceReader) dropOversized(entries []*entry) ([]*entry, error) {
 	// Elements are counted first, because MEMORY USAGE visits each of them.
-	lengths, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue(e.kind.length, e.key) })
+	lengths, err := r.queryIntPerKey(entries, func(e *entry) { r.c.Queue(e.kind.length, e.key) })
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func (r *sourceReader) queryIntPerKey(entries []*entry, queue func(*entry)) ([]i
 // measures long collections page by page.
 func (r *sourceReader) measureCollections(entries []*entry) error {
 	if !r.source.noMemoryUsage {
-		sizes, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") })
+		sizes, err := r.queryIntPerKey(entries, func(e *entry) { r.c.Queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") })
 		if err != nil {
 			return err
 		}
@@ -87,7 +88,7 @@ func (r *sourceReader) measureCollections(entries []*entry) error {
 			continue
 		}
 		err := r.measureByPages(e)
-		if errors.Is(err, errOversized) {
+		if errors.Is(err, respclient.ErrOversized) {
 			e.bytes = maxSourceBytes + 1
 			err = r.reconnect()
 		}

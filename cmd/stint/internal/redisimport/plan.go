@@ -107,14 +107,14 @@ func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValu
 	for i, e := range entries {
 		all[i], keys[i] = targetValue{expiry: absent, kind: e.kind}, e.key
 	}
-	w.c.queue("SELECT", formatInt(db))
-	w.c.queueWithTail(keys, "EXISTS")
+	w.c.Queue("SELECT", formatInt(db))
+	w.c.QueueWithTail(keys, "EXISTS")
 	if replies, err := w.c.flushAndCheck(); err != nil || replies[1].Text == "0" {
 		return all, err
 	}
 	for _, e := range entries {
-		w.c.queue("PEXPIRETIME", e.key)
-		w.c.queueWithTail(e.kind.args, e.kind.read, e.key)
+		w.c.Queue("PEXPIRETIME", e.key)
+		w.c.QueueWithTail(e.kind.args, e.kind.read, e.key)
 	}
 	replies, err := w.c.flush()
 	if err != nil {
@@ -142,7 +142,7 @@ func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValu
 // in the source, so it asks for the type first. Native limits are not read.
 func (w *targetWriter) readValuesOfOtherTypes(all []targetValue, keys []string, others []int) error {
 	for _, i := range others {
-		w.c.queue("TYPE", keys[i])
+		w.c.Queue("TYPE", keys[i])
 	}
 	types, err := w.c.flushAndCheck()
 	if err != nil {
@@ -152,7 +152,7 @@ func (w *targetWriter) readValuesOfOtherTypes(all []targetValue, keys []string, 
 	for at, i := range others {
 		all[i].kind = kinds[types[at].Text]
 		if all[i].kind != nil {
-			w.c.queueWithTail(all[i].kind.args, all[i].kind.read, keys[i])
+			w.c.QueueWithTail(all[i].kind.args, all[i].kind.read, keys[i])
 			values = append(values, i)
 		} else if types[at].Text == "none" {
 			all[i].expiry = absent

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/stint-dev/stint/cmd/stint/internal/respclient"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -43,7 +44,7 @@ func (r *sourceReader) reconnect() error {
 		return err
 	}
 	r.disconnect()
-	r.c, c.maxReceived = c, maxSourceBytes
+	r.c, c.MaxReceived = c, maxSourceBytes
 	return nil
 }
 
@@ -63,7 +64,7 @@ func (r *sourceReader) readKeys(entries []*entry) (err error) {
 	}
 	for i := 0; i < readAttempts && len(entries) > 0; i++ {
 		r.onlyStrings = true
-		if entries, err = r.filterByReply(entries, func(e *entry) { r.c.queue("TYPE", e.key) }, r.recordType); err != nil {
+		if entries, err = r.filterByReply(entries, func(e *entry) { r.c.Queue("TYPE", e.key) }, r.recordType); err != nil {
 			return err
 		}
 		if entries, err = r.readByType(entries); err != nil {
@@ -98,7 +99,7 @@ func (r *sourceReader) readByType(entries []*entry) (again []*entry, err error) 
 			others = append(others, e)
 		}
 	}
-	short, rejected, err := r.fetchValuesAndTTLs(short, func(e *entry) { r.c.queue("GETRANGE", e.key, "0", formatInt(shortString-1)) })
+	short, rejected, err := r.fetchValuesAndTTLs(short, func(e *entry) { r.c.Queue("GETRANGE", e.key, "0", formatInt(shortString-1)) })
 	if err != nil {
 		return nil, err
 	}
@@ -173,8 +174,8 @@ func (r *sourceReader) recordType(e *entry, name resp.Reply) bool {
 
 // readFullValues reads values in one pipeline, or one by one if they turn out to be too large for that.
 func (r *sourceReader) readFullValues(entries []*entry) error {
-	found, rejected, err := r.fetchValuesAndTTLs(entries, func(e *entry) { r.c.queueWithTail(e.kind.args, e.kind.read, e.key) })
-	if errors.Is(err, errOversized) {
+	found, rejected, err := r.fetchValuesAndTTLs(entries, func(e *entry) { r.c.QueueWithTail(e.kind.args, e.kind.read, e.key) })
+	if errors.Is(err, respclient.ErrOversized) {
 		return r.readOneByOne(entries)
 	}
 	for _, e := range rejected {
@@ -216,7 +217,7 @@ func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry,
 			for pair := range slices.Chunk(e.elements, 2) {
 				fields = append(fields, pair[0])
 			}
-			r.c.queueWithTail(fields, "HPTTL", e.key, "FIELDS", formatInt(len(fields)))
+			r.c.QueueWithTail(fields, "HPTTL", e.key, "FIELDS", formatInt(len(fields)))
 		}
 	}
 	replies, err := r.c.flush()

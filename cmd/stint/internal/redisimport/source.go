@@ -53,7 +53,7 @@ func probeSource(o *Options) (*source, error) {
 	if info["redis_mode"] == "sentinel" || info["server_mode"] == "sentinel" {
 		return nil, errors.New("the source is a Sentinel: give the address of its master or of a replica")
 	}
-	c.queue("COMMAND", "INFO", "hpttl")
+	c.Queue("COMMAND", "INFO", "hpttl")
 	replies, err := c.flush()
 	if err != nil {
 		return nil, cmp.Or(rejection, err) // prefer INFO's error: a server that rejects a client gives the reason, then closes the connection
@@ -91,7 +91,7 @@ func (s *source) detectCluster(c *conn, enabled string) (bool, error) {
 		return rejection == nil, rejection
 	}
 	for i := range slotProbes {
-		c.queue("PTTL", importKeyPrefix+formatInt(i))
+		c.Queue("PTTL", importKeyPrefix+formatInt(i))
 	}
 	_, err := c.flushAndCheck()
 	switch {

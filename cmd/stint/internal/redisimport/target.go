@@ -43,9 +43,9 @@ func probeTarget(o *Options) (*target, error) {
 		return nil, errors.New("--addr is stint's port for Redis Cluster clients: use the node's main address (its own --addr), which reaches all shards")
 	}
 	t := &target{runID: info["run_id"], free: availableMemory(info)}
-	c.queue("CONFIG", "GET", "databases")
-	c.queue("CONFIG", "GET", "proto-max-bulk-len")
-	c.queue("POLICY", "LIST")
+	c.Queue("CONFIG", "GET", "databases")
+	c.Queue("CONFIG", "GET", "proto-max-bulk-len")
+	c.Queue("POLICY", "LIST")
 	replies, err := c.flush()
 	if err != nil {
 		return nil, err

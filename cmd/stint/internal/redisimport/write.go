@@ -144,11 +144,11 @@ func (w *targetWriter) applyChanges(db int, changes []change) error {
 	for _, c := range small {
 		switch {
 		case !plain(c):
-			w.c.queueWithTail(c.elements, "EVALSHA", replaceSHA, "1", c.key, formatInt(c.current.expiry), c.current.checksum(), formatInt(c.expiry), c.kind.write)
+			w.c.QueueWithTail(c.elements, "EVALSHA", replaceSHA, "1", c.key, formatInt(c.current.expiry), c.current.checksum(), formatInt(c.expiry), c.kind.write)
 		case c.expiry == never:
-			w.c.queue("SET", c.key, c.elements[0], "NX")
+			w.c.Queue("SET", c.key, c.elements[0], "NX")
 		default:
-			w.c.queue("SET", c.key, c.elements[0], "NX", "PXAT", formatInt(c.expiry))
+			w.c.Queue("SET", c.key, c.elements[0], "NX", "PXAT", formatInt(c.expiry))
 		}
 	}
 	replies, err := w.c.flush()
@@ -160,10 +160,10 @@ func (w *targetWriter) applyChanges(db int, changes []change) error {
 
 // replaceLargeValue does what replace.lua does, in a transaction.
 func (w *targetWriter) replaceLargeValue(c change) error {
-	w.c.queue("WATCH", c.key)
-	w.c.queue("PEXPIRETIME", c.key)
+	w.c.Queue("WATCH", c.key)
+	w.c.Queue("PEXPIRETIME", c.key)
 	if c.current.expiry != absent {
-		w.c.queueWithTail(c.current.kind.args, c.current.kind.read, c.key)
+		w.c.QueueWithTail(c.current.kind.args, c.current.kind.read, c.key)
 	}
 	replies, err := w.c.flush()
 	if err != nil {
@@ -180,12 +180,12 @@ func (w *targetWriter) replaceLargeValue(c change) error {
 	if _, err := w.c.do("MULTI"); err != nil { // not pipelined: if MULTI failed, the commands would run one by one
 		return err
 	}
-	w.c.queue("DEL", c.key)
-	w.c.queueWithTail(c.elements, c.kind.write, c.key)
+	w.c.Queue("DEL", c.key)
+	w.c.QueueWithTail(c.elements, c.kind.write, c.key)
 	if c.expiry != never {
-		w.c.queue("PEXPIREAT", c.key, formatInt(c.expiry))
+		w.c.Queue("PEXPIREAT", c.key, formatInt(c.expiry))
 	}
-	w.c.queue("EXEC")
+	w.c.Queue("EXEC")
 	if replies, err = w.c.flush(); err != nil {
 		return err
 	}

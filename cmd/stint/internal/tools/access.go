@@ -3,7 +3,6 @@ package tools
 import (
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
@@ -117,7 +116,7 @@ func (e *endpoint) connectAndSend(timeout time.Duration, first ...string) (*resp
 	if _, err = q.callTransferStep(timeout, first...); err == nil {
 		return q, nil
 	}
-	_ = q.nc.Close()
+	_ = q.Conn.Close()
 	if errorCode(err) != "NOAUTH" || e.inherit == nil {
 		return nil, fmt.Errorf("the server at %s: %w", e, err)
 	}
@@ -139,24 +138,10 @@ const (
 // callTransferStep is like callString, but fails if the server is silent for timeout. A reply that keeps arriving
 // may take any time.
 func (a *respClient) callTransferStep(timeout time.Duration, args ...string) (string, error) {
-	_ = a.nc.SetDeadline(time.Now().Add(timeout))
-	a.r.Reset(renewingReader{a.nc, timeout}) // drops nothing, because the previous reply has been read
-	defer a.r.Reset(a.nc)
+	_ = a.Conn.SetDeadline(time.Now().Add(timeout))
+	a.IdleTimeout = timeout
+	defer func() { a.IdleTimeout = 0 }()
 	return a.callString(args...)
-}
-
-// renewingReader renews the read deadline of a connection whenever data arrives.
-type renewingReader struct {
-	nc      net.Conn
-	timeout time.Duration
-}
-
-func (r renewingReader) Read(b []byte) (int, error) {
-	n, err := r.nc.Read(b)
-	if n > 0 {
-		_ = r.nc.SetReadDeadline(time.Now().Add(r.timeout))
-	}
-	return n, err
 }
 
 // errorCode returns the first word of a server's error reply, or "" if err is not a replyError.

@@ -46,7 +46,7 @@ func (r *Remote) connectAndPing() (*respClient, error) {
 	if err == nil {
 		return q, nil
 	}
-	_ = q.nc.Close()
+	_ = q.Conn.Close()
 	if _, replied := errors.AsType[replyError](err); replied {
 		// The user may lack only the permission for PING, or the server may have rejected and closed the
 		// connection. On a new connection, the command gets the same replies as without a PING.

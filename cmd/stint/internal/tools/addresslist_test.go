@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -28,19 +29,22 @@ type listRun struct {
 type muteConn struct {
 	net.Conn
 	trigger string
-	muted   bool
+	muted   atomic.Bool
 }
 
 func (c *muteConn) Write(b []byte) (int, error) {
-	c.muted = c.muted || bytes.Contains(b, []byte(c.trigger))
+	if bytes.Contains(b, []byte(c.trigger)) {
+		c.muted.Store(true)
+	}
 	return c.Conn.Write(b)
 }
 
 func (c *muteConn) Read(b []byte) (int, error) {
-	if c.muted {
+	n, err := c.Conn.Read(b) // before the test, because a client may begin to read before it writes
+	if c.muted.Load() {
 		return 0, os.ErrDeadlineExceeded
 	}
-	return c.Conn.Read(b)
+	return n, err
 }
 
 // runOnList runs a command on a terminal that confirms everything. The host of each address says how it behaves: dead

@@ -177,7 +177,7 @@ func (e *endpoint) beginBackup(stderr io.Writer) (q *respClient, err error) {
 		if err != nil {
 			return err
 		}
-		_ = pinged.nc.Close()
+		_ = pinged.Conn.Close()
 		node := endpoint{Remote: *remote, inherit: e.inherit}
 		q, err = node.connectAndSend(wholeStateTimeout, "RAFT", "BACKUP")
 		reply, replied := errors.AsType[replyError](err)
@@ -200,7 +200,7 @@ func downloadBackup(server *endpoint, dest string, stderr io.Writer) (none backu
 	} else if err != nil {
 		return none, err
 	}
-	defer q.nc.Close()
+	defer q.Conn.Close()
 	out, err := os.CreateTemp(filepath.Dir(dest), filepath.Base(dest)+".*.new")
 	if err != nil {
 		return none, fmt.Errorf("create the backup: %w", err)

@@ -98,7 +98,7 @@ func (c *callCommand) connectAndSend() (r resp.Reply, warnings []string, err err
 	if err != nil {
 		return r, nil, err
 	}
-	defer q.nc.Close()
+	defer q.Conn.Close()
 	// Switch to RESP3, which distinguishes maps from arrays.
 	r, err = q.call("HELLO", "3")
 	if err == nil {

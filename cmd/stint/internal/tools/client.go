@@ -1,7 +1,6 @@
 package tools
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -11,16 +10,14 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/stint-dev/stint/cmd/stint/internal/respclient"
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// respClient is a minimal Redis protocol client for the subcommands. It handles one call at a time.
-type respClient struct {
-	nc net.Conn
-	r  *bufio.Reader
-}
+// respClient runs an operator's commands, and words their errors.
+type respClient struct{ *respclient.Client }
 
-func newRESPClient(nc net.Conn) *respClient { return &respClient{nc, bufio.NewReader(nc)} }
+func newRESPClient(nc net.Conn) *respClient { return &respClient{respclient.New(nc)} }
 
 // replyError is an error reply from the server.
 type replyError string
@@ -77,25 +74,14 @@ func (a *respClient) call(args ...string) (resp.Reply, error) {
 
 // Do sends commands as one pipeline and returns a reply for each: see operate.Server.
 func (a *respClient) Do(_ context.Context, commands ...[]string) ([]resp.Reply, error) {
-	var b strings.Builder
 	for _, args := range commands {
-		fmt.Fprintf(&b, "*%d\r\n", len(args))
-		for _, arg := range args {
-			fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(arg), arg)
-		}
+		a.Queue(args...)
 	}
-	// Read even if the write fails, because a server that rejects a client sends the reason before it closes the
-	// connection.
-	_, sent := io.WriteString(a.nc, b.String())
-	all := make([]resp.Reply, len(commands))
-	for i := range all {
-		var err error
-		all[i], err = resp.Read(a.r)
-		if errors.Is(err, resp.ErrNoRedis) {
-			return nil, fmt.Errorf("%w: this may be --http-addr or --admin-addr; clients use --addr, which is port 6390 by default", err)
-		} else if err != nil {
-			return nil, explainReadError(errors.Join(err, sent))
-		}
+	all, err := a.Flush(nil, func(_ resp.Reply, err error) error { return err })
+	if errors.Is(err, resp.ErrNoRedis) {
+		return nil, fmt.Errorf("%w: this may be --http-addr or --admin-addr; clients use --addr, which is port 6390 by default", err)
+	} else if err != nil {
+		return nil, explainReadError(errors.Join(err, a.WriteErr))
 	}
 	return all, nil
 }

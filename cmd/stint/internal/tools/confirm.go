@@ -16,7 +16,7 @@ func (o *operation) promptAndReconnect(remote *Remote, question string, declined
 	}
 	q, err := remote.connect()
 	if err == nil {
-		_ = o.nc.Close()
+		_ = o.Conn.Close()
 		*o.respClient = *q
 	}
 	return err

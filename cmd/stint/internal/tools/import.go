@@ -222,5 +222,5 @@ func (r *Remote) connectRaw() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.nc, q.nc.SetDeadline(time.Time{})
+	return q.Conn, q.Conn.SetDeadline(time.Time{})
 }

@@ -38,7 +38,7 @@ type operation struct {
 
 // Do runs commands on the server: see operate.Server.
 func (o *operation) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
-	if err := o.nc.SetDeadline(time.Now().Add(o.timeout)); err != nil {
+	if err := o.Conn.SetDeadline(time.Now().Add(o.timeout)); err != nil {
 		return nil, err
 	}
 	if o.named {
@@ -82,7 +82,7 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 		o.dial = p.Dial
 		q, err := o.connectToResponding(p.Stderr)
 		if err == nil {
-			defer q.nc.Close()
+			defer q.Conn.Close()
 			var code int
 			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: formatConnectionFlags(c), Password: hasPasswordOnCommandLine(c)}
 			code, err = run(&operation{Printer: printer, respClient: q, db: o.DB, timeout: o.Timeout, json: o.JSON, stderr: p.Stderr, process: p})

@@ -69,7 +69,7 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 	begun := time.Now()
 	err := m.pollUntilDone(ctx)
 	m.progress.End()
-	_ = m.nc.Close() // the caller closes only the original connection, which m.reconnect may have replaced
+	_ = m.Conn.Close() // the caller closes only the original connection, which m.reconnect may have replaced
 	switch {
 	case err != nil && isDefiniteRejection(err) && !m.accepted, errors.Is(err, errStopped):
 		return err
@@ -148,7 +148,7 @@ func (m *rebalancePoller) pollUntilDone(ctx context.Context) error {
 // reconnect connects to the next address, because the current node may be down or partitioned. If the connection
 // fails, the next poll fails too.
 func (m *rebalancePoller) reconnect() {
-	_ = m.nc.Close() // so that a late reply is not mistaken for the reply to the next request
+	_ = m.Conn.Close() // so that a late reply is not mistaken for the reply to the next request
 	addrs := m.reconnectAddrs()
 	m.reconnects++
 	to := m.remote

@@ -145,8 +145,8 @@ func (c *recoverCommand) recoverRunningNode(confirmed bool) (plan []string, err 
 	} else if err != nil {
 		return nil, err
 	}
-	defer q.nc.Close()
-	_ = q.nc.SetDeadline(time.Now().Add(c.Timeout + peerProbeTime))
+	defer q.Conn.Close()
+	_ = q.Conn.SetDeadline(time.Now().Add(c.Timeout + peerProbeTime))
 	action := "PLAN"
 	if confirmed {
 		action = "CONFIRM"

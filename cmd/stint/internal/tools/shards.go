@@ -111,13 +111,13 @@ const minChangeTimeout = 30 * time.Second
 // callWithLongTimeout sends one command that may change the whole cluster. It waits for --timeout or
 // minChangeTimeout, whichever is longer.
 func (o *operation) callWithLongTimeout(args ...string) (resp.Reply, error) {
-	_ = o.nc.SetDeadline(time.Now().Add(max(o.timeout, minChangeTimeout)))
+	_ = o.Conn.SetDeadline(time.Now().Add(max(o.timeout, minChangeTimeout)))
 	return o.call(args...)
 }
 
 // callWithTimeout sends one command, and waits as long as --timeout says.
 func (o *operation) callWithTimeout(args ...string) (resp.Reply, error) {
-	_ = o.nc.SetDeadline(time.Now().Add(o.timeout))
+	_ = o.Conn.SetDeadline(time.Now().Add(o.timeout))
 	return o.call(args...)
 }
 
@@ -151,7 +151,7 @@ func (c *shardsCommand) fetchNewShardRaftAddr() (string, error) {
 	}
 	var text string
 	if err == nil {
-		defer q.nc.Close()
+		defer q.Conn.Close()
 		text, err = q.callString("INFO", "server", "cluster")
 	}
 	if replyErr := replyError(""); errors.As(err, &replyErr) {

@@ -103,7 +103,7 @@ func (c *statusCommand) fetchStatus(stderr io.Writer) (r *render.Status, skipped
 		first, err = q.callString("INFO")
 		took = time.Since(begun)
 		if err != nil {
-			_ = q.nc.Close()
+			_ = q.Conn.Close()
 		}
 		return err
 	})
@@ -113,11 +113,11 @@ func (c *statusCommand) fetchStatus(stderr io.Writer) (r *render.Status, skipped
 	if err != nil {
 		return statusFromError(c.Addr[0], err), skipped, nil
 	}
-	defer q.nc.Close()
+	defer q.Conn.Close()
 	last := first
 	if c.For > 0 {
 		<-time.After(c.For)
-		_ = q.nc.SetDeadline(time.Now().Add(c.Timeout))
+		_ = q.Conn.SetDeadline(time.Now().Add(c.Timeout))
 		last, err = q.callString("INFO")
 	}
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *statusCommand) fetchStatus(stderr io.Writer) (r *render.Status, skipped
 
 // fetchLogins returns the section Logins of INFO. It is empty after an error, which must not change the verdict.
 func (c *statusCommand) fetchLogins(q *respClient) health.Info {
-	_ = q.nc.SetDeadline(time.Now().Add(c.Timeout))
+	_ = q.Conn.SetDeadline(time.Now().Add(c.Timeout))
 	text, _ := q.callString("INFO", "logins")
 	return health.Parse(text)
 }

@@ -119,7 +119,7 @@ func sendBackupFile(node *endpoint, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	defer q.nc.Close()
+	defer q.Conn.Close()
 	if f == nil {
 		return nil
 	}
@@ -152,7 +152,7 @@ func checkServing(node *endpoint) error {
 	if err != nil {
 		return err
 	}
-	defer q.nc.Close()
+	defer q.Conn.Close()
 	text, err := q.callString("INFO")
 	if info := health.Parse(text); err == nil && info["raft_serving"] != "1" {
 		return errors.New(info["raft_why_not_serving"])
