@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf16"
 
 	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/rules"
@@ -19,12 +18,8 @@ import (
 
 // encodings returns text as editors and shells save it.
 func encodings(text string) []string {
-	all := []string{text, "\ufeff" + text}
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		data, _ := binary.Append(nil, order, utf16.Encode([]rune("\ufeff"+text)))
-		all = append(all, string(data), string(data[2:]))
-	}
-	return all
+	marked := "\ufeff" + text
+	return []string{text, marked, toUTF16(marked, binary.LittleEndian), toUTF16(marked, binary.BigEndian)}
 }
 
 func TestSpellingsInOptions(t *testing.T) {

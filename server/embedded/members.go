@@ -38,7 +38,10 @@ func (r Raft) Members() ([]string, error) {
 	case len(data) > maxMembersFile:
 		return nil, optionErrorf("members", "%s is larger than 1 MiB: is it the right file?", r.MembersFile)
 	}
-	text := input.Text(data)
+	text, err := input.Text(r.MembersFile, data)
+	if err != nil {
+		return nil, optionErrorf("members", "%v", err)
+	}
 	addrs, err := cluster.ParseMembers(text)
 	if err != nil {
 		if line, fence := input.FindFence(text); line > 0 {

@@ -59,7 +59,7 @@ func TestThePasswordFileIsReadAsFarAsItsPasswordGoes(t *testing.T) {
 		if runtime.GOOS == "windows" {
 			t.Skip("needs /dev/zero")
 		}
-		if _, err := (&Config{PasswordFile: "/dev/zero"}).loadPassword(); err == nil || !strings.Contains(err.Error(), "longer than") {
+		if _, err := (&Config{PasswordFile: "/dev/zero"}).loadPassword(); err == nil || !strings.Contains(err.Error(), "has a NUL") {
 			t.Errorf("/dev/zero gives %v", err)
 		}
 	})

@@ -22,26 +22,31 @@ func TestBool(t *testing.T) {
 }
 
 func FuzzText(f *testing.F) {
-	for _, text := range []string{"", "secret\r\n", "pä😀", "\xff\xfe\x00\xd8", "\xff\xfe\x00\x00", "a\x00"} {
+	for _, text := range []string{"", "secret\r\n", "pä😀", "\xff\xfe\x00\xd8", "\xff\xfe\x00\x00", "a\x00", "caf\xe9", "a\ufffd"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		got := string(Text([]byte(text)))
-		if !utf8.ValidString(got) && !strings.HasSuffix(text, got) {
-			t.Errorf("%q is neither decoded nor kept: %q", text, got)
+		got, err := Text("f", []byte(text))
+		if strings.Contains(string(got), "\x00") || (err != nil && got != nil) {
+			t.Errorf("%q gives %q, %v", text, got, err)
 		}
-		if strings.ContainsAny(text, "\x00\ufeff\ufffd") {
+		hasBOM := strings.HasPrefix(text, "\ufeff") || strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff")
+		if hasBOM || strings.Contains(text, "\x00") {
 			return
 		}
-		if got != text {
-			t.Errorf("UTF-8 %q becomes %q", text, got)
+		if string(got) != text || err != nil {
+			t.Errorf("%q has no BOM, but becomes %q, %v", text, got, err)
+		}
+		if !utf8.ValidString(text) || strings.HasSuffix(text, "\ufffd") {
+			return
 		}
 		for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-			for written, want := range map[string]string{"\ufeff" + text: text, "ab" + text: "ab" + text} {
-				data, _ := binary.Append(nil, order, utf16.Encode([]rune(written)))
-				if got := string(Text(data)); got != want {
-					t.Errorf("%q in %v becomes %q", written, order, got)
-				}
+			data, _ := binary.Append(nil, order, utf16.Encode([]rune("\ufeff"+text)))
+			if got, err := Text("f", data); string(got) != text || err != nil {
+				t.Errorf("%q in %v becomes %q, %v", text, order, got, err)
+			}
+			if got, err := Text("f", append(data, 'a')); err == nil {
+				t.Errorf("%q in %v with half a character becomes %q", text, order, got)
 			}
 		}
 	})

@@ -14,10 +14,6 @@ import (
 // wrong file was given.
 const maxPassword = 4096
 
-// byteOrderMark is U+FEFF in UTF-8. Some editors add it invisibly to the start of a file. It is stripped from
-// secrets, because clients do not send it.
-const byteOrderMark = "\xef\xbb\xbf"
-
 // ReadSecret reads the first line of a file, as the server and the command line tools do. secret is a label for
 // error messages, such as "password". Errors never contain the file's content.
 func ReadSecret(path, secret string) (string, error) {
@@ -32,7 +28,11 @@ func ReadSecret(path, secret string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("the %s cannot be read: %v", secret, err)
 	}
-	line, _, _ := strings.Cut(string(Text(data)), "\n")
+	text, err := Text(path, data)
+	if err != nil {
+		return "", err
+	}
+	line, _, _ := strings.Cut(string(text), "\n")
 	line = strings.TrimSuffix(line, "\r")
 	switch {
 	case line == "":
@@ -47,7 +47,7 @@ func ReadSecret(path, secret string) (string, error) {
 // is still used unchanged, because clients may send exactly these bytes.
 func SecretWarning(secret string) string {
 	switch {
-	case !utf8.ValidString(secret) || strings.Contains(secret, "\x00"):
+	case !utf8.ValidString(secret):
 		return "is not text in UTF-8 or UTF-16"
 	case strings.TrimRightFunc(secret, unicode.IsSpace) != secret:
 		return "has trailing whitespace"
@@ -61,13 +61,13 @@ func SecretWarning(secret string) string {
 
 // ReadKeyPair is tls.LoadX509KeyPair for files in any encoding that Text supports.
 func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := os.ReadFile(certFile)
+	cert, err := ReadPEM(certFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := os.ReadFile(keyFile)
+	key, err := ReadPEM(keyFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(Text(cert), Text(key))
+	return tls.X509KeyPair(cert, key)
 }

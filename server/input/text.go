@@ -2,36 +2,51 @@ package input
 
 import (
 	"bytes"
-	"encoding/binary"
-	"unicode/utf16"
+	"fmt"
+	"os"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// Text returns the content of a text file as UTF-8 without a byte order mark (BOM). It also decodes UTF-16, which
-// Windows PowerShell writes. UTF-16 is recognized by a BOM or by two leading ASCII characters. Other encodings and
-// invalid UTF-16 are returned unchanged.
-func Text(data []byte) []byte {
-	if text, ok := decodeUTF16(data); ok {
-		data = text
+const (
+	byteOrderMark   = "\ufeff"
+	replacementChar = "\ufffd"
+)
+
+// Text decodes the content of a text file, and returns it without a byte order mark (BOM). A BOM selects UTF-8 or
+// UTF-16, which Windows PowerShell writes. Without one, the bytes stay as they are, even if they are invalid UTF-8,
+// because they may be a password. Call Text where a file is read: parsers take its result.
+//
+// Errors begin with name, and never quote the content.
+func Text(name string, data []byte) ([]byte, error) {
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", name, err)
+	case bytes.Contains(text, []byte{0}):
+		return nil, fmt.Errorf("%s: the file has a NUL byte, so it is binary, damaged, or UTF-16 without a byte order mark: save it as UTF-8", name)
+	case bytes.HasSuffix(text, []byte(replacementChar)) && !bytes.HasSuffix(data, []byte(replacementChar)):
+		// The decoder reports no error for half a character. It would silently become part of the last value.
+		return nil, fmt.Errorf("%s: the file is truncated within a UTF-16 character: save it again, as UTF-8", name)
+	case bytes.HasSuffix(data, text):
+		return data[len(data)-len(text):], nil // drop the copy, so that a large revision is not in memory twice
 	}
-	return bytes.TrimPrefix(data, []byte("\ufeff"))
+	return text, nil
 }
 
-func decodeUTF16(data []byte) ([]byte, bool) {
-	if text, ok := fromUTF16(data, binary.LittleEndian); ok {
-		return text, true
+// ReadPEM reads a file of certificates or keys, and decodes it with Text.
+func ReadPEM(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
 	}
-	return fromUTF16(data, binary.BigEndian)
+	text, err := Text(path, data)
+	if err != nil {
+		return nil, fmt.Errorf("%w, in PEM form", err) // the file is probably DER or PKCS #12
+	}
+	return text, nil
 }
 
-func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, bool) {
-	ascii := func(at int) bool { return at < len(data) && order.Uint16(data[at:])-1 < 0x7f }
-	if len(data) == 0 || len(data)%2 != 0 || (order.Uint16(data) != 0xfeff && !(ascii(0) && ascii(2))) {
-		return nil, false
-	}
-	units := make([]uint16, len(data)/2)
-	for i := range units {
-		units[i] = order.Uint16(data[2*i:])
-	}
-	text := []byte(string(utf16.Decode(units)))
-	return text, !bytes.ContainsAny(text, "\x00\ufffd") // reject UTF-32 and unpaired surrogates
-}
+// TrimBOM returns a JSON body, which is always UTF-8, without a leading byte order mark.
+func TrimBOM(body []byte) []byte { return bytes.TrimPrefix(body, []byte(byteOrderMark)) }

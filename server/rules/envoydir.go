@@ -14,9 +14,9 @@ import (
 // maxWalked caps the directory entries that listRuleFiles visits, not counting top-level YAML files.
 const maxWalked = 10_000
 
-var domainKey = regexp.MustCompile(`(?m)(^\x{FEFF}? *|[{,]\s*)["']?domain["']? *:`)
+var domainKey = regexp.MustCompile(`(?m)(^ *|[{,]\s*)["']?domain["']? *:`)
 
-// ReadFiles reads the file at path. If dirs is set and path is a directory, it reads the Envoy files in that
+// ReadFiles reads and decodes the file at path. If dirs is set and path is a directory, it reads the Envoy files in that
 // directory. The warnings name the files that were skipped.
 func ReadFiles(path string, dirs bool) (files []revision.File, skipped []Warning, err error) {
 	return readFilesWithin(nil, path, dirs)

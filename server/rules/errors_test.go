@@ -24,7 +24,7 @@ func TestErrors(t *testing.T) {
 		{"{}", "f:1:1: the file has no policies, " + hint},
 
 		// No text.
-		{"policies: {}\n# \xff", "f:2:3: not UTF-8"},
+		{"policies: {}\n# \xff", "f:2:3: not UTF-8: save the file as UTF-8"},
 		{"policies: {}\n#é\x00", "f:2:3: invalid control character U+0000"},
 		{"policies:\n  a:\n \tx: 1", "f:3:2: the line is indented with a tab: use spaces"},
 

@@ -1,8 +1,11 @@
 package rules
 
 import (
+	"encoding/binary"
 	"fmt"
+	"strings"
 	"testing"
+	"unicode/utf16"
 
 	"github.com/stint-dev/stint/server/internal/revision"
 )
@@ -50,5 +53,33 @@ func TestTheDigestOfRulesIgnoresOnlyTheirForm(t *testing.T) {
 	both := digest(revision.EnvoyRules, a, b)
 	if both != digest(revision.EnvoyRules, a+"---\n"+b) || both == digest(revision.EnvoyRules, b) {
 		t.Error("the digest of Envoy's files is not that of all their documents")
+	}
+}
+
+// Up to 0.9, a revision stores the bytes that the YAML library accepted. Those are not always plain UTF-8: a file in
+// UTF-16 that contains U+FFFD was not decoded, and only one BOM was removed. The library accepts no other NUL.
+func TestRevisionsOfOlderReleasesLoad(t *testing.T) {
+	for kind, text := range map[revision.Kind]string{
+		revision.Policies:   "policies: {api: {token-bucket: {capacity: 5, rate: 10/s}}}\n",
+		revision.Rules:      "rules: [{name: r, match: {path: /café}, key: ip, limit: 5 10/s}]\n",
+		revision.EnvoyRules: "domain: shop\ndescriptors:\n- {key: a, value: café}\n#" + strings.Repeat("-", chunkBytes) + "\n- {key: b}\n",
+	} {
+		want, err := Parse(kind, []revision.File{{Name: "f", Text: []byte(text)}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		marked := "\ufeff# \ufffd\n" + text
+		little, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune(marked)))
+		big, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune(marked)))
+		for _, stored := range [][]byte{[]byte(marked), little, big} {
+			document := revision.Document{Kind: kind, Files: []revision.File{{Name: "f", Text: stored}}}
+			files, err := revision.Unpack(document.Packed())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := Parse(kind, files); err != nil || got.Digest != want.Digest {
+				t.Errorf("%s stored as %.8q: want the same digest, got the error %v", kind, stored, err)
+			}
+		}
 	}
 }

@@ -56,7 +56,7 @@ func ReadPolicies(path string) (*Policies, error) {
 	return ParsePolicies(path, data)
 }
 
-// ParsePolicies is like [ReadPolicies], but takes the file's content. path is used in errors.
+// ParsePolicies is like [ReadPolicies], but takes the file's decoded text. path is used in errors.
 func ParsePolicies(path string, data []byte) (*Policies, error) {
 	all, _, err := decodePolicies(path, data, nil)
 	return all, err

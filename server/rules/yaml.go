@@ -37,7 +37,7 @@ const (
 	maxErrors = 10               // errors reported at once
 )
 
-// readConfigFile returns the content of the file at path. Its error begins with the path.
+// readConfigFile returns the decoded text of the file at path. Its error begins with the path.
 func readConfigFile(path string) ([]byte, error) {
 	data, err := readRegularFile(path)
 	if cause, ok := errors.AsType[*fs.PathError](err); ok {
@@ -49,7 +49,7 @@ func readConfigFile(path string) ([]byte, error) {
 	case len(data) > maxBytes:
 		return nil, fileTooLargeError(path)
 	}
-	return data, nil
+	return input.Text(path, data)
 }
 
 func fileTooLargeError(path string) error {
@@ -125,9 +125,10 @@ func (f *fileParser) decodeSingleDocument(data []byte) *yaml.Node {
 	return all[0].Content[0]
 }
 
-// decodeDocuments returns the YAML documents of a file in UTF-8 or UTF-16.
+// decodeDocuments returns the YAML documents of a text that input.Text has decoded, or that a revision stores.
+// Revisions of 0.9 and older can hold UTF-16 with a byte order mark, which the YAML library reads.
 func (f *fileParser) decodeDocuments(data []byte) (all []*yaml.Node, ok bool) {
-	text := lineReader{data: input.Text(data)}
+	text := lineReader{data: data}
 	f.texts = append(f.texts, revision.File{Name: f.name, Text: text.data})
 	if !f.chargeTreeMemory(text.data) {
 		return nil, false
@@ -230,7 +231,7 @@ func findInvalidChar(data []byte, line int) (at *yaml.Node, problem string) {
 		data = data[size:]
 		switch {
 		case c == utf8.RuneError && size == 1:
-			return at, "not UTF-8"
+			return at, "not UTF-8: save the file as UTF-8"
 		case c == '\n':
 			at.Line, at.Column, indent = at.Line+1, 1, true
 			continue

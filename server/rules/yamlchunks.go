@@ -8,7 +8,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -85,15 +84,14 @@ func splitDescriptorList(text []byte, size int) (skeleton []byte, chunks []chunk
 
 // parseInChunks is like parse, but uses less memory. It returns false if it finds midway that the file must be
 // parsed whole. The caller must then discard f.
-func (f *envoyParser) parseInChunks(path string, data []byte, size int) bool {
-	text := input.Text(data)
+func (f *envoyParser) parseInChunks(path string, text []byte, size int) bool {
 	var document, list *yaml.Node
 	var chunks []chunk
 	if len(text) > size {
 		document, list, chunks = parseSkeleton(text, size)
 	}
 	if list == nil {
-		f.parse(path, data)
+		f.parse(path, text)
 		return true
 	}
 	f.name, f.texts, f.hasAliases, f.treeBytes = path, append(f.texts, revision.File{Name: path, Text: text}), false, 0

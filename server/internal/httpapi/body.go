@@ -91,8 +91,11 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool
 
 // parseBody parses a JSON body into 1 to 64 limits. A missing cost defaults to 1, or to −1 when settling.
 func parseBody(text []byte, settling bool) (limits []dispatch.Limit, t dispatch.Terms, err error) {
+	if bytes.Contains(text, []byte{0}) {
+		return nil, t, errors.New("the body has a NUL byte, as UTF-16 has: send JSON as UTF-8")
+	}
 	var b requestBody
-	if err = b.decode(input.Text(text)); err != nil {
+	if err = b.decode(input.TrimBOM(text)); err != nil {
 		return nil, t, err
 	}
 	if t, err = b.parseOptions(); err != nil {

@@ -242,8 +242,13 @@ func TestBodiesSavedOnWindows(t *testing.T) {
 		wide = append(wide, byte(u), byte(u>>8))
 	}
 	h := newHandler(t, billingPolicies...)
-	if got := summary(t, h.send("/v1/check", text)) + ", " + summary(t, h.send("/v1/check", string(wide))); got != "200 ok:5:95, 200 repeat:5:95" {
+	if got := summary(t, h.send("/v1/check", text)); got != "200 ok:5:95" {
 		t.Error(got)
+	}
+	for _, body := range [][]byte{wide, wide[2:]} {
+		if w := h.send("/v1/check", string(body)); w.Code != 400 || !strings.Contains(w.Body.String(), "send JSON as UTF-8") {
+			t.Errorf("UTF-16 gives %d: %s", w.Code, w.Body)
+		}
 	}
 }
 

@@ -24,7 +24,9 @@ func (s snapshot) checkRegular() error {
 func (s snapshot) checkComplete(good snapshot) error {
 	before := good.byPath()
 	for _, e := range s {
-		cut := CutOf(input.Text(before[e.path].data), input.Text(e.data))
+		old, _ := input.Text(e.path, before[e.path].data)
+		now, _ := input.Text(e.path, e.data) // nil after an error, which Load reports
+		cut := CutOf(old, now)
 		finished := e.replaced && cut != WithinLine // a writer renames a file only after it has written all of it
 		if cut != NotCut && !finished {
 			return cut.Err(e.path)

@@ -222,7 +222,11 @@ func detectFileKind(path string, configKeys map[string]bool) (string, error) {
 	if err != nil {
 		return kindUnknown, fmt.Errorf("%s: the file cannot be read: %w", path, cmp.Or(errors.Unwrap(err), err))
 	}
-	return KindOf(path, data, configKeys)
+	text, err := input.Text(path, data)
+	if err != nil {
+		return kindUnknown, err
+	}
+	return KindOf(path, text, configKeys)
 }
 
 // headSize is how many leading bytes of a large file usually suffice to detect its kind. Parsing the whole file
@@ -233,10 +237,9 @@ const headSize = 16 << 10
 // because the YAML parser rejects a truncated flow mapping.
 var flowStart = regexp.MustCompile(`^\s*\{\s*["']?(?:(rules|policies)["']?\s*:\s*[\[{]|(?:domain|descriptors)["']?\s*:)`)
 
-// KindOf detects the kind of a file from its top-level keys, and returns the name of the option that takes such a
+// KindOf detects the kind of a decoded file from its top-level keys, and returns the name of the option that takes such a
 // file. A config file can have the keys rules and policies too, but there their values are paths.
 func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, err error) {
-	data = input.Text(data)
 	if len(data) > headSize {
 		head := data[:bytes.LastIndexByte(data[:headSize], '\n')+1]
 		if kind, _ := KindOf(path, head, configKeys); kind == kindPolicies || kind == kindRules || kind == kindEnvoy {

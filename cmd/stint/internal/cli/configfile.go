@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -28,21 +29,27 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 	if err != nil {
 		return nil, &optionError{"config", fmt.Sprintf("the file cannot be read: %v", err)}
 	}
-	values, err := parseConfig(data, known)
+	text, err := input.Text(path, data)
 	if err != nil {
-		return nil, &optionError{"config", fmt.Sprintf("%s: %s", path, explainConfigError(err, data, known))}
+		return nil, &optionError{"config", err.Error()}
+	}
+	values, err := parseConfig(text, known)
+	if err != nil {
+		return nil, &optionError{"config", fmt.Sprintf("%s: %s", path, explainConfigError(err, text, known))}
 	}
 	return values, nil
 }
 
 // explainConfigError adds the likeliest cause to an error of parseConfig.
-func explainConfigError(err error, data []byte, known map[string]bool) string {
-	text := input.Text(data)
+func explainConfigError(err error, text []byte, known map[string]bool) string {
 	if line, fence := input.FindFence(text); line > 0 {
 		return fmt.Sprintf("line %d: %s", line, fence)
 	}
-	if advice := Foreign(data); advice != "" && !setsKnownOption(data, known) {
+	if advice := Foreign(text); advice != "" && !setsKnownOption(text, known) {
 		return fmt.Sprintf("%v; this looks like %s", err, advice)
+	}
+	if !utf8.Valid(text) {
+		return "not UTF-8: save the file as UTF-8"
 	}
 	if before, _, found := bytes.Cut(text, []byte("\u00a0")); found { // a no-break space, typically pasted from a web page
 		return fmt.Sprintf("%v; line %d has a no-break space (U+00A0): want a plain space", err, 1+bytes.Count(before, []byte("\n")))
@@ -65,7 +72,6 @@ func setsKnownOption(data []byte, known map[string]bool) bool {
 // scalars. Errors name the line.
 func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, error) {
 	var doc yaml.Node
-	data = input.Text(data)
 	dec := yaml.NewDecoder(bytes.NewReader(data))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil // empty, or comments only

@@ -14,7 +14,6 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/check"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -66,7 +65,7 @@ func Join(files []render.File) (*Joined, error) {
 }
 
 func parsePart(f render.File) (p part, err error) {
-	text := input.Text([]byte(f.Text))
+	text := []byte(f.Text)
 	p = part{name: f.Name, document: new(yaml.Node)}
 	p.policies, err = rules.ParsePolicies(f.Name, text)
 	if err != nil {

@@ -122,10 +122,12 @@ func (d *documents) readFile(path string, stdin io.Reader) (name string, data []
 	data, err = io.ReadAll(io.LimitReader(r, check.MaxFile+1))
 	switch {
 	case err != nil:
-		err = fmt.Errorf("%s: the file cannot be read: %w", name, cmp.Or(errors.Unwrap(err), err))
+		return "", nil, fmt.Errorf("%s: the file cannot be read: %w", name, cmp.Or(errors.Unwrap(err), err))
 	case len(data) > check.MaxFile:
-		err = fmt.Errorf("%s: the file is larger than 4 MiB", name)
-	case len(bytes.TrimSpace(input.Text(data))) == 0:
+		return "", nil, fmt.Errorf("%s: the file is larger than 4 MiB", name)
+	}
+	data, err = input.Text(name, data)
+	if err == nil && len(bytes.TrimSpace(data)) == 0 {
 		err = fmt.Errorf("%s: the file is empty; to drop a document, give stint apply --remove KIND", name)
 	}
 	return name, data, err

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"strconv"
 	"strings"
 	"syscall"
@@ -155,12 +154,12 @@ func authenticate(q *respClient, user, password string) error {
 func (r *Remote) tlsConfig() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: r.Sni, InsecureSkipVerify: r.Insecure}
 	if r.Cacert != "" {
-		data, err := os.ReadFile(r.Cacert)
+		data, err := input.ReadPEM(r.Cacert)
 		if err != nil {
 			return nil, cli.Invalid("cacert", fmt.Sprintf("the file cannot be read: %v", err))
 		}
 		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(input.Text(data)) {
+		if !config.RootCAs.AppendCertsFromPEM(data) {
 			return nil, cli.Invalid("cacert", r.Cacert+" holds no certificate in PEM form")
 		}
 	}

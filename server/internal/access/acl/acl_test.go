@@ -3,7 +3,6 @@ package acl_test
 import (
 	"bytes"
 	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-	"unicode/utf16"
 
 	"github.com/stint-dev/stint/server/internal/access/acl"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
@@ -70,7 +68,7 @@ func TestErrorsNameTheLineAndNoSecret(t *testing.T) {
 		"user a %X~b":                       "want ~pattern",
 		"user a ~":                          "want ~pattern",
 		"user a >s3cret\u00a0~b":            "invisible character U+00A0",
-		"user a >s3cret\xe9":                "not text in UTF-8",
+		"user a >s3cret\xe9":                "not UTF-8",
 		strings.Repeat("user a +get ", 1e4): "longer than 65536 bytes",
 	} {
 		_, err := acl.New(table, nil).Parse(text)
@@ -83,9 +81,8 @@ func TestErrorsNameTheLineAndNoSecret(t *testing.T) {
 func TestAFileReadsAsPeopleSaveIt(t *testing.T) {
 	const clean = "# users\nuser a on >pé ~api:* +@limiter\nuser b off\n"
 	want := usersOf(t, clean).Current().Find("a").Line()
-	wide, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+clean)))
 	for _, text := range []string{
-		"\ufeff" + clean, string(wide), strings.TrimSpace(clean), strings.ReplaceAll(clean, "\n", " \r\n\r\n  "),
+		strings.TrimSpace(clean), strings.ReplaceAll(clean, "\n", " \r\n\r\n  "),
 		strings.ReplaceAll(clean, "\n", "\r"), strings.ReplaceAll(clean, " ", " \t "), strings.Replace(clean, "on", "ON", 1),
 	} {
 		if set := usersOf(t, text).Current(); set.Len() != 2 || set.Find("a").Line() != want {

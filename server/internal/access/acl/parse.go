@@ -25,12 +25,12 @@ const (
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// parseFile reads an ACL file. Errors begin with the number of the line, and never quote what could be a password.
+// parseFile parses an ACL file. Errors begin with the number of the line, and never quote what could be a password.
 func (us *Users) parseFile(data []byte) (map[string]*User, error) {
 	budget := memlimit.Budget{Room: memlimit.Serving}
 	defer budget.Close()
 	users, lines, n := map[string]*User{}, map[string]int{}, 0
-	text := lineEnds.Replace(string(input.Text(data)))
+	text := lineEnds.Replace(string(data))
 	for line := range strings.SplitSeq(text, "\n") {
 		n++
 		line = strings.Trim(line, " \t")
@@ -63,7 +63,7 @@ func (us *Users) parseLine(line string) (*User, error) {
 		return nil, fmt.Errorf("the line is longer than %d bytes", maxLine)
 	}
 	if !utf8.ValidString(line) {
-		return nil, errors.New("the line is not text in UTF-8 or UTF-16")
+		return nil, errors.New("the line is not UTF-8: save the file as UTF-8")
 	}
 	for _, r := range line {
 		if r != '\t' && !unicode.IsPrint(r) {

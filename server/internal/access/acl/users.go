@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/command"
 )
 
@@ -120,7 +121,11 @@ func (us *Users) Read(path string, hasRequirePass bool) (*Set, error) {
 	if len(data) > maxFile {
 		return nil, fmt.Errorf("%s is larger than %d MiB: is it the right file?", path, maxFile>>20)
 	}
-	users, err := us.parseFile(data)
+	text, err := input.Text(path, data)
+	if err != nil {
+		return nil, err
+	}
+	users, err := us.parseFile(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s:%w", path, err)
 	}

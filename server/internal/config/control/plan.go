@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/config/diff"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
@@ -176,10 +177,7 @@ func (p *plan) parseDocuments(q *Change, s *revision.State) (given map[revision.
 		if files, ok := q.Files[k]; ok {
 			parsing.Go(func() {
 				budgets[i].Room = memlimit.Serving
-				parsed[i], errs[i] = rules.ParseWithin(&budgets[i], k, files)
-				if errs[i] == nil {
-					errs[i] = parsed[i].Check()
-				}
+				parsed[i], errs[i] = parseGivenFiles(&budgets[i], k, files)
 			})
 		}
 	}
@@ -195,6 +193,23 @@ func (p *plan) parseDocuments(q *Change, s *revision.State) (given map[revision.
 		}
 	}
 	return given, errors.Join(errs[:]...)
+}
+
+// parseGivenFiles decodes and parses the files of a change, which a client may send as they are on its disk.
+func parseGivenFiles(budget *memlimit.Budget, k revision.Kind, files []revision.File) (*rules.Parsed, error) {
+	decoded := make([]revision.File, len(files))
+	for i, f := range files {
+		text, err := input.Text(f.Name, f.Text)
+		if err != nil {
+			return nil, err
+		}
+		decoded[i] = revision.File{Name: f.Name, Text: text}
+	}
+	parsed, err := rules.ParseWithin(budget, k, decoded)
+	if err != nil {
+		return nil, err
+	}
+	return parsed, parsed.Check()
 }
 
 // defaultRollbackTarget returns the revision that a rollback without a number goes back to.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"github.com/stint-dev/stint/server/input"
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
@@ -37,7 +38,7 @@ func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	request, response := dynamicpb.NewMessage(method().Input()), dynamicpb.NewMessage(method().Output())
-	if err := protojson.Unmarshal(text, request); err != nil {
+	if err := protojson.Unmarshal(input.TrimBOM(text), request); err != nil {
 		s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is not a valid RateLimitRequest") // do not log err, which may quote a key
 		reject(`want {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "alice"}]}]}: ` + err.Error())
 		return

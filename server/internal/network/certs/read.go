@@ -9,7 +9,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/stint-dev/stint/server/input"
@@ -94,8 +93,8 @@ var normalize = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "\n", "-
 
 // readPEM reads a file as UTF-8.
 func readPEM(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
-	return []byte(normalize.Replace(string(input.Text(data)))), err
+	data, err := input.ReadPEM(path)
+	return []byte(normalize.Replace(string(data))), err
 }
 
 // parseCertificates returns the parsable certificates in a file, or an error if there are none. If only part of the
