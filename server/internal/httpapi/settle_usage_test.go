@@ -277,7 +277,7 @@ func TestEnvoyTakesNoIDFromHeaders(t *testing.T) {
 	fields := []string{"X-Request-Id", "a", "Idempotency-Key", "a", "Content-Type", "application/grpc"}
 	const inJSON = "{'domain':'shop','descriptors':[{'entries':[{'key':'user','value':'a'}]},{'entries':[{'key':'id','value':'a'}]}]}"
 	h.send(callPath, envoyCall, fields...)
-	if second, third := h.send("/json", inJSON, fields...), h.send("/json", inJSON, fields...); second.Code != 200 || third.Code != 429 {
+	if second, third := h.send("/json", "\ufeff"+inJSON, fields...), h.send("/json", inJSON, fields...); second.Code != 200 || third.Code != 429 {
 		t.Errorf("under a limit of 2: %d, then %d", second.Code, third.Code)
 	}
 	if n := h.Asker.State.ReceiptStats().Stored; n != 0 {
