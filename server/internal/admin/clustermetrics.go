@@ -22,9 +22,9 @@ func (m metrics) collectCluster(c *store.ClusterStatus, shardLabel []string) {
 		m.gauge("raft_state", "1 for the current state of this node, and 0 for the others. The state is leader, follower, candidate, joining or stopped.", state == c.State, "state", state)
 	}
 	leads := c.State == "leader"
-	m.gauge("raft_is_leader", "1 if this node is the leader. A leader that loses its connections notices it after a moment.", leads, shardLabel...)
+	m.gauge("raft_is_leader", "1 if this node is the leader.", leads, shardLabel...)
 	m.gauge("raft_leader_known", "1 if this node knows the leader.", c.Leader != nil)
-	m.gauge("raft_term", "The Raft term, which grows with each election. If it keeps growing, elections fail.", c.Term)
+	m.gauge("raft_term", "The Raft term, which grows with each election.", c.Term)
 	voters, unreachable := 0, 0
 	for _, n := range c.Nodes {
 		if n.Voter {
@@ -45,7 +45,7 @@ func (m metrics) collectCluster(c *store.ClusterStatus, shardLabel []string) {
 	}
 	m.gauge("raft_last_contact_seconds", "Time since this node last heard from the leader. 0 on the leader.", contact)
 	m.gauge("raft_format_level", "Version of the format of the log and snapshots. It rises when all nodes are upgraded.", c.FormatLevel)
-	m.gauge("raft_clock_ahead_seconds", "How far the clock of this node was ahead when the cluster ignored it, or 0 if that clock is in use.", c.ClockRefused)
+	m.gauge("raft_clock_ahead_seconds", "How far this node's clock was ahead when the cluster ignored it, or 0.", c.ClockRefused)
 	if c.CertificateExpiry != 0 {
 		m.gauge("raft_tls_certificate_expiry_timestamp_seconds", "Unix time when the Raft certificate of this node, its chain or its CA expires.", c.CertificateExpiry)
 	}

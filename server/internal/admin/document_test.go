@@ -89,7 +89,10 @@ func metricParts(t *testing.T, nodes ...*introspect.Server) map[string]string {
 			if labels != nil {
 				name += "{" + strings.Join(labels, ", ") + "}"
 			}
-			rows[f.GetName()] = fmt.Sprintf("| `%s` | %s | %s |\n", name, strings.ToLower(f.GetType().String()), withCode(f.GetHelp()))
+			rows[f.GetName()] = fmt.Sprintf("| `%s` | %s |\n", name, withCode(f.GetHelp()))
+			if got, want := f.GetType().String(), documentedType(f.GetName()); got != want {
+				t.Errorf("%s is a %s, but by the page's rule for names it is a %s", f.GetName(), got, want)
+			}
 		}
 	}
 	alerted := findAlertedMetrics(t)
@@ -111,7 +114,7 @@ func metricParts(t *testing.T, nodes ...*introspect.Server) map[string]string {
 		}
 		introduction := ""
 		if explained != "" {
-			parts[table.name] = "| metric | type | meaning |\n| --- | --- | --- |\n" + explained
+			parts[table.name] = "| metric | meaning |\n| --- | --- |\n" + explained
 			introduction = "\nFor diagnosis, there are also:\n"
 		}
 		if others != nil {
@@ -119,6 +122,17 @@ func metricParts(t *testing.T, nodes ...*introspect.Server) map[string]string {
 		}
 	}
 	return parts
+}
+
+// documentedType returns the type that the page's introduction gives a metric.
+func documentedType(name string) string {
+	switch {
+	case strings.HasSuffix(name, "_total"):
+		return "COUNTER"
+	case name == "stint_decision_duration_seconds" || name == "stint_command_duration_seconds":
+		return "HISTOGRAM"
+	}
+	return "GAUGE"
 }
 
 // findAlertedMetrics returns the metrics in the expressions of the alerts.

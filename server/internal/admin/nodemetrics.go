@@ -22,9 +22,9 @@ func (m metrics) collectKeyspace(s *introspect.Server) {
 	for _, n := range k.Keys {
 		buckets += n
 	}
-	m.gauge("buckets", "Keys in all databases. A key expires when its limit has refilled.", buckets)
+	m.gauge("buckets", "Keys in all databases.", buckets)
 	m.counter("expired_buckets_total", "Keys that expired because their limit had refilled or their TTL had ended.", k.Expired)
-	m.gauge("memory_bytes", "Memory of the keys, which --max-memory limits. The memory of the whole process is process_resident_memory_bytes.", k.Memory)
+	m.gauge("memory_bytes", "Memory of the keys, which --max-memory limits. The whole process has process_resident_memory_bytes.", k.Memory)
 	m.gauge("memory_limit_bytes", "The value of --max-memory, or 0 for no limit.", k.MaxMemory)
 	m.gauge("memory_forecast_bytes", "Estimated memory of today's keys once all periods of HISTORY are stored.", k.Memory+k.HistoryGrowth)
 	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much. Above 0, a caller sends impossible costs.", k.Forgotten)
@@ -50,20 +50,18 @@ func (m metrics) collectKeyspace(s *introspect.Server) {
 	if s.ClockAhead != nil {
 		ahead = s.ClockAhead()
 	}
-	m.gauge("clock_ahead_seconds", "How far the time of decisions is ahead of the wall clock after that was stepped, or negative if it is behind. "+
-		"In a cluster, the wall clock is that of a majority.", ahead)
+	m.gauge("clock_ahead_seconds", "How far the time of decisions is ahead of the wall clock after that was stepped, or negative if it is behind.", ahead)
 }
 
 func (m metrics) collectReceipts(r *engine.ReceiptStats) {
-	m.gauge("receipts", "Stored receipts of requests with an ID, including expired ones that are not swept yet. Every node stores all receipts of its Raft group.", r.Stored)
+	m.gauge("receipts", "Stored receipts of requests with an ID, including expired ones that are not swept yet.", r.Stored)
 	m.gauge("receipts_memory_bytes", "Memory of the receipts, which is not part of stint_memory_bytes.", r.Size)
 	m.gauge("receipts_memory_limit_bytes", "An eighth of --max-memory, or 0 for no limit.", r.MaxSize)
 	m.counter("repeated_requests_total", "Retries that got their reply from a receipt and were not charged. They are not part of stint_decisions_total.", r.Repeats)
-	const settles = "Entries of SETTLE, without retries. The result is settled, or unknown for an ID without a receipt. " +
-		"If the receipt has expired, the estimate stays charged, so raise its TTL."
+	const settles = "Entries of SETTLE, without retries. The result is settled, or unknown for an ID without a receipt."
 	m.counter("settles_total", settles, r.Settled, "result", "settled")
 	m.counter("settles_total", settles, r.Unknown, "result", "unknown")
-	const evicted = "Receipts that were evicted early because their memory was full. Settled receipts are evicted first, and those of billed policies last."
+	const evicted = "Receipts that were evicted early because their memory was full."
 	m.counter("receipts_evicted_total", evicted, r.EvictedOpen, "state", "open")
 	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }
@@ -95,14 +93,12 @@ func (m metrics) collectPolicies(s *introspect.Server) {
 	m.collectRevision(s)
 	for option, state := range s.RuleFiles {
 		read, failing := state()
-		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the file of an option was last loaded. The options are those of stint_rules_failing.", read, "option", option)
-		m.gauge("rules_failing", "1 if the file of an option has failed to reload, so its previous content is in use. "+
-			"The option is rules, envoy-rules, aclfile, requirepass-file, http-token-file, members, tls-cert or raft-tls-cert. The last two include the key and the CAs.", failing, "option", option)
+		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the file of an option was last loaded.", read, "option", option)
+		m.gauge("rules_failing", "1 if an option's file has failed to reload, so its previous content is in use. The option is rules, envoy-rules, aclfile, requirepass-file, http-token-file, members, tls-cert or raft-tls-cert.", failing, "option", option)
 	}
 	for option, matches := range s.RuleMatches {
 		matches(func(name, match string, n int64) {
-			m.counter("rule_matches_total", "Requests or Envoy descriptors that each rule has matched on this node, without those that its except excludes. "+
-				"A count survives a reload while rule and match stay the same. Envoy limits after the first 1,000 share the rule (other).", n, "option", option, "rule", name, "match", match)
+			m.counter("rule_matches_total", "Requests or Envoy descriptors that each rule has matched on this node, without exclusions. Envoy limits after the first 1,000 share the rule (other).", n, "option", option, "rule", name, "match", match)
 		})
 	}
 	if s.DescribeRules != nil {
@@ -111,16 +107,16 @@ func (m metrics) collectPolicies(s *introspect.Server) {
 	m.collectFailureModes(failureModeCounts(s), s.Asker.State)
 	for cause, n := range s.Asker.Errors.All() {
 		m.counter("check_errors_total", "Checks that got an error, which a caller that fails open has not limited. "+
-			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, cross_slot, memory, script, no_auth, denied or unavailable. The log warns once a minute for each cause, with the field check_error.", n, "cause", cause)
+			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, cross_slot, memory, script, no_auth, denied or unavailable. The log has details under check_error.", n, "cause", cause)
 	}
-	m.counter("unknown_tiers_total", "Decisions of this node for checks that named a tier which the policy lacks. They got the policy's own limit. The log names the policy and the tier.", s.Asker.UnknownTiers.Count())
+	m.counter("unknown_tiers_total", "Checks that named an unknown tier, and so got the policy's own limit. The log names the tier.", s.Asker.UnknownTiers.Count())
 	for cause, n := range s.Asker.Wiring.All() {
-		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
+		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway. The log names the fix.", n, "cause", cause)
 	}
 }
 
 func (m metrics) collectRuleDecisions(all []rules.RuleStats) {
-	const help = "Decisions of each rule on the checks that this node has received, with the labels of stint_rule_matches_total. " +
+	const help = "Decisions of each rule on this node. " +
 		"The result is allowed (even if another rule denies), denied (also by a block, a missing key or the failure mode closed), " +
 		"shadow (allowed only by shadow or quota mode) or undecided (the failure mode open or error)."
 	for _, rule := range all {
@@ -151,10 +147,10 @@ func (m metrics) collectFailureModes(all []dispatch.ModeCount, state *engine.Key
 }
 
 func (m metrics) collectCommands(s *introspect.Server) {
-	m.gauge("build_info", "Always 1. The label has the version of stint.", 1, "version", s.Version)
+	m.gauge("build_info", "Always 1, with the version of stint.", 1, "version", s.Version)
 	m.counter("log_lines_dropped_total", "Log lines that were lost, because the log was not read in time or could not be written.", s.Audit.DroppedLines())
 	m.counter("commands_total", "Commands, including those that replied with an error.", s.TotalCommands())
-	m.counter("auth_failures_total", "Failed logins. They come from an outdated password or a brute-force attempt.", s.Counters.AuthFailures.Load())
+	m.counter("auth_failures_total", "Failed logins.", s.Counters.AuthFailures.Load())
 	for _, reason := range []acl.Reason{acl.NoCommand, acl.NoKey, acl.NoChannel} {
 		m.counter("acl_denied_total", "Commands that a user had no permission for. The reason is command, key or channel.", s.Users.Log.Count(reason), "reason", reason.String())
 	}
@@ -215,8 +211,7 @@ func (m metrics) collectConnections(s *introspect.Server) {
 			"The reason is idle, output (a slow consumer), protocol (invalid RESP), http, tls_on_plain_port, tls_handshake or panic (a bug in stint).", n, "reason", reason)
 	}
 	for cause, n := range t.Disconnects.All() {
-		m.counter("disconnects_total", "Connections to the Redis port that stint closed or rejected, each under one cause, such as argument for --max-argument. "+
-			"Clients then repeat commands or fail open. The log warns once a minute for each cause but idle, and names the bound.", n, "cause", cause)
+		m.counter("disconnects_total", "Connections to the Redis port that stint closed or rejected, by cause. Clients then repeat commands or fail open.", n, "cause", cause)
 	}
 	m.counter("accept_errors_total", "Connections that the system could not accept, usually because the limit on open files is too low.", t.AcceptErrors)
 	m.counter("received_bytes_total", "Bytes received from clients.", t.BytesIn)
@@ -230,10 +225,10 @@ func (m metrics) collectConnections(s *introspect.Server) {
 }
 
 func (m metrics) collectFlushes(i store.SaveStatus) {
-	m.gauge("flush_interval_seconds", "The value of --interval, the time between two flushes.", i.Interval)
+	m.gauge("flush_interval_seconds", "The value of --interval.", i.Interval)
 	m.counter("flushes_total", "Flushes that wrote something.", i.Flushes)
 	m.counter("flush_failures_total", "Flushes that failed.", i.Failures)
-	m.gauge("flush_failing", "Flushes that failed since the last success. Above 0, a host crash can lose everything since then, and so can a process crash if the journal is stopped.", i.Failing)
+	m.gauge("flush_failing", "Flushes that failed since the last success. Above 0, a crash can lose everything since then.", i.Failing)
 	m.gauge("flush_last_success_timestamp_seconds", "Unix time of the last successful flush, or 0 if there was none.", i.LastSave)
 	m.gauge("flush_last_duration_seconds", "Duration of the last successful flush. If it exceeds half of --interval, use a faster disk or a longer interval.", i.LastDuration)
 	m.gauge("flush_last_keys", "Keys in the last successful flush.", i.LastKeys)

@@ -26,7 +26,7 @@ func (m metrics) collectKeyspaceOrUpstream(s *introspect.Server) {
 	}
 	u := s.Sidecar.Status()
 	m.gauge("upstream_up", "1 while a node of the upstream responds to this sidecar. The label has --upstream.", u.Down == "", "upstream", s.Sidecar.Name())
-	m.gauge("upstream_degraded", "1 if the upstream responds, but within the last 10 s has left a limit undecided for lack of memory, a policy or a shard, or has left checks waiting on a silent connection.", u.Degraded != "")
+	m.gauge("upstream_degraded", "1 if the upstream responds, but within the last 10 s has lacked memory, a policy or a shard, or had a silent connection.", u.Degraded != "")
 	m.counter("upstream_connects_total", "How often the sidecar has chosen a node of its upstream.", u.Connects)
 	m.counter("upstream_errors_total", "Commands that the upstream has rejected, and policies that could not be read. The log has the text.", u.Errors)
 	m.gauge("upstream_policies_read_timestamp_seconds", "Unix time when the upstream's policies were last read, or 0 if they never were.", u.PoliciesRead)

@@ -17,7 +17,7 @@ paths:
     post:
       operationId: check
       summary: Check up to 64 limits
-      description: If one limit denies, none is charged. A request with an `id` can be sent again, and settled.
+      description: If one limit denies, none is charged.
       requestBody:
         required: true
         content:
@@ -158,7 +158,7 @@ paths:
       summary: Check this request by the rules, without the prefix `/check`
       description: >-
         The method, the query and the host are taken for those of the original request. Any method works.
-        Paths are not cleaned before routing, so `/check/../v1/settle` is a check like any other.
+        The path is not cleaned, so it cannot reach another route.
       parameters:
       - {name: path, in: path, required: true, schema: {type: string}, description: "The original path, which may have slashes."}
       - *for
@@ -277,7 +277,7 @@ components:
           description: Only on a gateway's check. The node has no leader and has charged nothing, so the check may be sent to another node.
           schema: {type: integer, enum: [1]}
       content: *problem
-    Invalid: {description: "The request is invalid, or the route takes a body and the body is over 64 KiB. The response says why.", content: *problem}
+    Invalid: {description: "The request is invalid, or its body is over 64 KiB.", content: *problem}
     Unauthorized:
       description: The token is missing or wrong.
       headers: {WWW-Authenticate: {required: true, schema: {type: string}}}
@@ -311,12 +311,12 @@ components:
           minLength: 1
           maxLength: 128
           description: >-
-            The request ID, 1 to 128 bytes of valid UTF-8. With it, the request can be sent again without counting twice, and it can be settled.
+            The request ID, 1 to 128 bytes of valid UTF-8. It lets you settle the request, or send it again.
             A repeat is charged nothing, so never take the ID from your own callers.
         ttl:
           type: [string, "null"]
           examples: [10m]
-          description: How long the ID is remembered, up to `24h`. The default is `10m` under a billed policy, and otherwise `30s`. After settling, it is remembered for 30 more seconds, or under a billed policy for the rest of this time if that is longer.
+          description: How long the ID is remembered, up to `24h`. The default is `10m` under a billed policy, and otherwise `30s`.
         mode:
           type: [string, "null"]
           enum: [consume, peek, force, at_most, null]
@@ -327,8 +327,7 @@ components:
             `peek` and `force` decide each limit separately, so in an outage `force` may charge only some of the limits. Give the request an `id`, and resend it
             until the response has no `code`.
 
-            `force` validates all limits before it charges any, so a 400 or 409 normally charges nothing. A partial charge can remain only after a concurrent
-            request with the same ID, a policy edit, or a conflict among blocked or banned keys.
+            A 400 or 409 normally charges nothing.
         max_wait:
           type: [string, "null"]
           examples: [500ms, "0"]
@@ -339,8 +338,7 @@ components:
           maxItems: 64
           items: {$ref: "#/components/schemas/Check"}
           description: >-
-            From 1 to 64 limits. A body with more than one `checks` member is rejected. The exception is a request to `/v1/check` that has no other members:
-            stint then checks all the lists, because an error would leave a caller that fails open unlimited.
+            From 1 to 64 limits. A repeated `checks` member is rejected, unless a request to `/v1/check` has no other members. All lists are then checked.
     Check:
       type: object
       required: [policy, key]
@@ -350,14 +348,13 @@ components:
         key:
           <<: *text
           description: >-
-            Who is limited, in valid UTF-8. Invalid bytes and lone surrogates are accepted only by `/v1/check`, and only if `checks` is the body's only member.
-            They are read as U+FFFD, so keys that differ only in them share a limit.
+            Who is limited, in valid UTF-8. Invalid text is rejected, unless a request to `/v1/check` has only `checks`. It is then read as U+FFFD.
         cost:
           <<: *units
           type: [integer, "null"]
           description: >-
             A whole number of units, such as `3200`, `3200.0` or `3.2e3`. In a check the default is 1. Settling requires it, except for a lease.
-            The mode `force` rejects `null`, which JavaScript writes for a cost that is `NaN`. Elsewhere `null` is the same as no cost.
+            `null` counts as omitted, but the mode `force` rejects it, because JavaScript writes it for `NaN`.
         lease: {type: [string, "null"], maxLength: 128, description: "The name of the lease under a concurrency policy, in valid UTF-8. The default is the `id`."}
 
     Allowed:
