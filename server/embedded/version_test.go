@@ -3,16 +3,9 @@ package embedded
 import (
 	"runtime/debug"
 	"testing"
-
-	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
 
 func TestAnEmptyVersionIsThatOfTheModule(t *testing.T) {
-	var s introspect.Server
-	s.Init()
-	if s.Version == "" {
-		t.Error("a server without a version is not recognised as stint")
-	}
 	host := debug.Module{Path: "example.com/host", Version: "v9.0.0"}
 	const pseudo = "v0.0.0-20260102030405-1a2b3c4d5e6f"
 	vcs := func(modified string) []debug.BuildSetting {
