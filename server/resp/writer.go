@@ -22,12 +22,17 @@ type Writer struct {
 }
 
 // Int writes an integer.
-func (w *Writer) Int(n int64) {
-	if uint64(n) < 10 {
-		w.B = append(w.B, ':', byte('0'+n), '\r', '\n')
-		return
+func (w *Writer) Int(n int64) { w.B = AppendInt(w.B, n) }
+
+// AppendInt appends an integer reply.
+func AppendInt(dst []byte, n int64) []byte {
+	switch {
+	case uint64(n) < 10:
+		return append(dst, ':', byte('0'+n), '\r', '\n')
+	case uint64(n) < 1e8:
+		return append(appendDigits(append(dst, ':'), uint64(n)), '\r', '\n')
 	}
-	w.B = append(strconv.AppendInt(append(w.B, ':'), n, 10), '\r', '\n')
+	return append(appendDecimal(append(dst, ':'), n), '\r', '\n')
 }
 
 // Ints5 writes an array of five integers, the basic reply to a rate limit check. This is a hot path, and most of
@@ -43,8 +48,10 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 			out = append(out, ':', byte('0'+n), '\r', '\n')
 		case uint64(n) < 100:
 			out = append(out, ':', byte('0'+n/10), byte('0'+n%10), '\r', '\n')
+		case uint64(n) < 1e8:
+			out = append(appendDigits(append(out, ':'), uint64(n)), '\r', '\n')
 		default:
-			out = append(strconv.AppendInt(append(out, ':'), n, 10), '\r', '\n')
+			out = append(appendDecimal(append(out, ':'), n), '\r', '\n')
 		}
 	}
 	w.B = out
@@ -207,7 +214,7 @@ func appendHeader(dst []byte, kind byte, n int) []byte {
 	case uint(n) < 100:
 		return append(dst, kind, byte('0'+n/10), byte('0'+n%10), '\r', '\n')
 	}
-	return append(strconv.AppendInt(append(dst, kind), int64(n), 10), '\r', '\n')
+	return append(appendDecimal(append(dst, kind), int64(n)), '\r', '\n')
 }
 
 // appendDouble appends f in RESP3 syntax, including "inf", "-inf" and "nan". As in Redis 8, an integer up to

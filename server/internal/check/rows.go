@@ -1,8 +1,6 @@
 package check
 
 import (
-	"strconv"
-
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/resp"
@@ -140,7 +138,7 @@ func WriteRows(w *resp.Writer, rows []Row) {
 			if uint64(n) < 10 {
 				out = append(out, ':', byte('0'+n), '\r', '\n')
 			} else {
-				out = append(strconv.AppendInt(append(out, ':'), n, 10), '\r', '\n')
+				out = resp.AppendInt(out, n)
 			}
 		}
 		w.B = out
