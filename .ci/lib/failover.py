@@ -1,249 +1,162 @@
-"""What .ci/sentinel, .ci/cluster-clients and .ci/retries share: builds of client programs, nodes behind proxies, and faults."""
+"""What the scripts that take Redis clients through failovers share: nodes behind proxies, faults, and a main."""
 
 import argparse
 import contextlib
 import functools
-import itertools
-import os
 import queue
 import re
 import signal
 import socket
-import subprocess
 import sys
+import tempfile
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import IO
+from typing import Self
 
-from lib import script
-from lib.script import ROOT, STINT, Command, Failure, attempts, run
-from lib.venvs import create_venv
+from lib import resp
+from lib.dialog import Dialog
+from lib.ports import free_port
+from lib.proxy import Proxy
+from lib.report import ERRORS, report, report_failure
+from lib.script import ROOT, Failure, attempts, run
+from lib.servers import PASSWORD, Stint, elect, frozen
 
 SCRIPT = Path(sys.argv[0]).resolve()
-PASSWORD = "failover-test"
 BURST = 100
 
-
-def build_python(directory: Path, package: str, source: str) -> Command:
-    (directory / "main.py").write_text(source)
-    run(directory, *create_venv(directory / "venv"), "install", "-q", "--no-compile", *package.split())
-    return ["venv/bin/python", "main.py"]
-
-
-def build_node(directory: Path, package: str, source: str) -> Command:
-    (directory / "main.js").write_text(source)
-    run(directory, "npm", "install", "--prefix", ".", "--no-audit", "--no-fund", *package.split(), "typescript@7.1.2", "@types/node@26.6.13")
-    run(directory, "node_modules/.bin/tsc", "--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node", "main.js")
-    return ["node", "main.js"]
-
-
-def build_go(directory: Path, package: str, source: str) -> Command:
-    """go.mod pins the version."""
-    (directory / "main.go").write_text(source)
-    run(ROOT, "go", "mod", "download", package)
-    run(ROOT, "go", "vet", *directory.glob("*.go"))
-    run(ROOT, "go", "build", "-o", directory / "main", *directory.glob("*.go"))
-    return ["./main"]
-
-
-MAVEN = threading.Lock()  # its local repository is not safe for concurrent downloads
-
-
-def build_java(directory: Path, package: str, source: str) -> Command:
-    (directory / "Main.java").write_text(source)
-    dependency = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
-    (directory / "pom.xml").write_text(
-        '<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>'
-        "<groupId>stint</groupId><artifactId>client</artifactId><version>1</version><dependencies>"
-        + "".join(dependency.format(*p.split(":")) for p in (package, "org.slf4j:slf4j-api:2.0.20")) + "</dependencies></project>")
-    with MAVEN:
-        run(directory, "mvn", "-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", "-DoutputDirectory=jars")
-    run(directory, "javac", "-Xlint:all,-classfile,-path", "-Werror", "-cp", "jars/*", *directory.glob("*.java"))
-    return ["java", "-XX:TieredStopAtLevel=1", "-cp", ".:jars/*", "Main"]
+Steps = Iterator[tuple[str, Callable[[], object]]]  # each with its name
 
 
 def copy_settings(file: Path, directory: Path, first_port: int, nodes: Sequence[Node]) -> None:
     """Copies a file of docs/redis-clients into a program's directory, with the nodes' ports in place of first_port and the next two."""
-    ports = {str(first_port + i): str(node.port) for i, node in enumerate(nodes)}
+    ports = {str(first_port + i): str(node.proxy.port) for i, node in enumerate(nodes)}
     text, count = re.subn(rf"\b({'|'.join(ports)})\b", lambda port: ports[port[1]], file.read_text())
     if count != len(ports):
         raise Failure(f"{file} must name each of the ports {', '.join(ports)} once")
     (directory / file.name).write_text(text)
 
 
-def hang_up(*sockets: socket.socket) -> None:
-    for s in sockets:
-        with contextlib.suppress(OSError):
-            s.shutdown(socket.SHUT_RDWR)
+class DecisionProxy(Proxy):
+    """Sees decisions, and can lose one."""
 
-
-class Node:
-    """A node behind a proxy, whose address it advertises. The proxy sees decisions, and can lose one."""
-
-    def __init__(self, name: str, cleanup: contextlib.ExitStack) -> None:
-        self.name, self.cleanup = name, cleanup
-        self.listener = self.reserve()
-        self.listener.listen()
-        self.port, self.direct, self.raft = (s.getsockname()[1] for s in (self.listener, self.reserve(), self.reserve()))
-        self.target = self.direct  # of the proxy
-        self.wrapper: Sequence[str] = ()  # a command that runs the node
+    def __init__(self, target: int) -> None:
+        super().__init__(target)
         self.decision = f":1\r\n:{BURST}\r\n".encode()  # a pattern for the replies that a fault can replace
+        self.asked: dict[socket.socket, list[str]] = {}  # the keys that each client has sent
         self.decided: set[str] = set()
         self.faults: list[Callable[[], object]] = []  # one runs in place of the next decision's reply; then the connection ends
         self.before_reply: Callable[[], object] = lambda: None  # runs before each decision's reply, so it can delay one
+        self.errors: list[str] = []  # among the replies. They outlive the node, unlike those of INFO.
 
     def take_fault(self) -> Callable[[], object] | None:
         with contextlib.suppress(IndexError):
             return self.faults.pop()  # atomic: the proxy and the test compete for it
         return None
 
-    def reserve(self) -> socket.socket:
-        """Binds a free port. Linux gives it to nobody else, but lets stint listen on it."""
-        s = self.cleanup.enter_context(socket.socket())
-        s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        s.bind(("127.0.0.1", 0))
-        return s
+    def forward_requests(self, client: socket.socket, server: socket.socket) -> None:
+        keys = self.asked.setdefault(client, [])
+        while data := client.recv(65536):
+            keys.extend(re.findall(r"key-\d+", data.decode()))
+            server.sendall(data)
 
-    def options(self) -> list[str]:
-        return ["--client-advertise", f"127.0.0.1:{self.port}"]
+    def forward_replies(self, client: socket.socket, server: socket.socket) -> None:
+        while data := server.recv(65536):
+            self.errors.extend(re.findall(r"^-([A-Z]+ .*)\r$", data.decode(errors="replace"), re.MULTILINE))
+            if re.search(self.decision, data):
+                self.decided.update(self.asked.get(client, ()))
+                if fault := self.take_fault():
+                    fault()
+                    return
+                self.before_reply()
+            client.sendall(data)
 
-    def names(self, leader: Node) -> bool:
-        """Whether this node sends clients to that one."""
-        return self.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster") == ["127.0.0.1", str(leader.port)]
 
-    def start(self, nodes: Sequence[Node], directory: Path, log: IO[str]) -> None:
-        self.spawn([n.raft for n in nodes], directory / self.name, log)
-        self.cleanup.callback(self.kill)
-        threading.Thread(target=self.accept, daemon=True).start()
+class Node(Stint):
+    """A server behind a proxy, which refuses connections while the server is down, as its own port would. call bypasses the proxy."""
 
-    def spawn(self, join: list[int], data: Path, log: IO[str]) -> None:
-        self.process = subprocess.Popen(
-            [*self.wrapper, STINT, "--addr", f"127.0.0.1:{self.direct}", *self.options(), "--requirepass", PASSWORD,
-             "--node-id", self.name, "--dir", data, "--raft-addr", f"127.0.0.1:{self.raft}",
-             "--join", ",".join(f"127.0.0.1:{port}" for port in join), "--bootstrap-expect", str(len(join))], stdout=log, stderr=log)
+    def __init__(self, cleanup: contextlib.ExitStack, directory: Path, name: str, *options: str) -> None:
+        super().__init__(cleanup, directory, *options, name=name, password=PASSWORD)
+        self.proxy = DecisionProxy(self.port)
 
-    def respawn(self, join: list[int], data: Path, log: IO[str]) -> None:
-        self.process.terminate()
-        self.process.wait()
-        self.spawn(join, data, log)
-        next(reply for _ in attempts(f"{self.name} to start") if (reply := self.call("PING")))
+    def start(self) -> Self:
+        super().start()
+        self.proxy.listen()
+        return self
 
-    def kill(self) -> None:
-        hang_up(self.listener)  # connections are refused, as without a proxy
-        self.process.kill()
-        self.process.wait()
+    def end(self, number: signal.Signals, seconds: float | None = None) -> None:
+        self.proxy.refuse()
+        super().end(number, seconds)
 
-    def call(self, *words: str, port: int = 0) -> list[str]:
-        """The numbers and strings of a reply, bypassing the proxy; none after an error."""
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port or self.direct), script.DEADLINE) as s:
-            s.sendall(f"AUTH {PASSWORD}\r\n{' '.join(words)}\r\nQUIT\r\n".encode())
-            with s.makefile() as replies:
-                lines = list(itertools.takewhile(lambda line: line[0] != "-", replies))  # CLUSTERDOWN refuses QUIT too
-                return [line.strip("+:\n") for line in lines[1:-1] if line[0] not in "*$"]
+
+class SentinelNode(Node):
+    """It advertises its proxy to Sentinel clients."""
+
+    def __init__(self, cleanup: contextlib.ExitStack, directory: Path, name: str, *options: str) -> None:
+        super().__init__(cleanup, directory, name, *options)
+        self.options += "--client-advertise", f"127.0.0.1:{self.proxy.port}"
+
+    def names(self, leader: Self) -> bool:
+        return self.try_call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster") == ["127.0.0.1", str(leader.proxy.port)]
+
+
+class ClusterNode(Node):
+    """Its proxy leads to its Cluster port. Unless proxied, it advertises that port itself."""
+
+    def __init__(self, cleanup: contextlib.ExitStack, directory: Path, name: str, *options: str, proxied: bool = True) -> None:
+        super().__init__(cleanup, directory, name, *options)
+        self.cluster_port = self.proxy.target = free_port()
+        self.advertised_port = self.proxy.port if proxied else self.cluster_port
+        self.options += "--cluster-addr", f"127.0.0.1:{self.cluster_port}"
+        if proxied:
+            self.options += "--cluster-advertise", f"127.0.0.1:{self.proxy.port}"
+
+    def read_topology(self, subcommand: str) -> list[str]:
+        """Returns nothing after an error."""
+        with contextlib.suppress(Failure, OSError):
+            return resp.call(self.cluster_port, "CLUSTER", subcommand, password=PASSWORD)
         return []
 
-    def accept(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                threading.Thread(target=self.relay, args=(self.listener.accept()[0],), daemon=True).start()
+    def list_masters(self) -> set[int]:
+        """The ports of the masters that have slots."""
+        rows = map(str.split, self.read_topology("NODES"))
+        return {int(row[1].split(":")[1].split("@")[0]) for row in rows if len(row) > 8}
 
-    def relay(self, client: socket.socket) -> None:
-        keys: list[str] = []
-
-        def requests(server: socket.socket) -> None:
-            with contextlib.suppress(OSError):
-                while data := client.recv(65536):
-                    keys.extend(re.findall(r"key-\d+", data.decode()))
-                    server.sendall(data)
-            hang_up(client, server)
-
-        with client, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.target)) as server:
-            for s in client, server:
-                s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            other = threading.Thread(target=requests, args=(server,), daemon=True)
-            other.start()
-            with contextlib.suppress(OSError):
-                while data := server.recv(65536):
-                    if re.search(self.decision, data):
-                        self.decided.update(keys)
-                        if fault := self.take_fault():
-                            fault()
-                            break
-                        self.before_reply()
-                    client.sendall(data)
-            hang_up(client, server)
-            other.join()
+    def names(self, leader: Self) -> bool:
+        return super().names(leader) and leader.advertised_port in self.list_masters()
 
 
 class Trial:
     """One client's program and its cluster."""
 
-    def __init__(self, command: Command, nodes: Sequence[Node], directory: Path, log: IO[str]) -> None:
-        self.command, self.nodes, self.directory, self.log = command, nodes, directory, log
-        self.program: subprocess.Popen[str] | None = None
+    def __init__(self, program: Dialog, nodes: Sequence[Node]) -> None:
+        self.program, self.nodes = program, nodes
         self.results: dict[str, bool] = {}  # by key: whether the call succeeded
-
-    def stop(self) -> None:
-        if self.program:
-            self.program.kill()
-            self.program.wait()
 
     def start(self) -> None:
         """Starts the program anew. The first node of its list leads, so that a fault also takes away the node that it asks."""
-        self.elect(self.nodes[0])
+        elect(self.nodes[0], self.nodes)
         self.launch()
-        self.elect(self.served())
+        elect(self.served(), self.nodes)
 
     def launch(self) -> None:
         for _ in attempts("the program to start"):  # the Java clients give up if their first connection times out
-            self.spawn()
+            self.program.kill()
+            self.program.spawn()
             with contextlib.suppress(BrokenPipeError):
                 self.call()
                 break
-
-    def spawn(self) -> None:
-        def read(output: IO[str], lines: queue.Queue[str]) -> None:
-            for line in output:
-                lines.put(line)
-            lines.put("")
-
-        self.stop()
-        self.program = subprocess.Popen(self.command, cwd=self.directory, env=os.environ | {"PASSWORD": PASSWORD}, text=True,
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log)
-        self.lines: queue.Queue[str] = queue.Queue()
-        threading.Thread(target=read, args=(self.program.stdout, self.lines), daemon=True).start()
-
-    def elect(self, leader: Node) -> None:
-        for _ in attempts(f"all nodes to name {leader.name}"):
-            if all(n.names(leader) for n in self.nodes):
-                return
-            leader.call("RAFT", "TRANSFER", leader.name)
 
     def call(self) -> Node | None:
         """Makes the program call LIMIT with a new key. Returns the node that served it, or None after an error."""
         key = f"key-{len(self.results)}"
         self.results[key] = False
-        line = self.ask(key)
-        print(key, line, end="", file=self.log, flush=True)
+        line = self.program.ask(key)
+        with self.program.log.open("a") as log:
+            print(key, line, end="", file=log)
         self.results[key] = line.startswith("ok")
-        return next(n for n in self.nodes if key in n.decided) if self.results[key] else None
-
-    def ask(self, request: str) -> str:
-        """Gives the program a line, and returns the one that it prints."""
-        assert self.program and self.program.stdin
-        print(request, file=self.program.stdin, flush=True)
-        return self.read()
-
-    def read(self) -> str:
-        try:
-            line = self.lines.get(timeout=script.DEADLINE)
-        except queue.Empty:
-            raise Failure(f"a call blocks for {script.DEADLINE} s") from None
-        if not line:
-            raise BrokenPipeError("the program has ended")
-        return line
+        return next(n for n in self.nodes if key in n.proxy.decided) if self.results[key] else None
 
     def served(self, but: Node | None = None) -> Node:
         return next(node for _ in attempts("a call to succeed") if (node := self.call()) and node is not but)
@@ -252,19 +165,19 @@ class Trial:
         """The leader, once the program uses it. On a busy machine an election may have parted them."""
         for _ in attempts("the program to use the leader"):
             node = self.served()
-            if node.call("RAFT", "LEADER")[:1] == [node.name]:
+            if node.try_call("RAFT", "LEADER")[:1] == [node.name]:
                 break
-            self.elect(node)
+            elect(node, self.nodes)
         return node
 
     def lose_reply(self, fault: Callable[[Node, threading.Event], object]) -> None:
         """Runs fault in place of a decision's reply. Its event is set when the program's call has returned."""
         for _ in attempts("a reply to lose"):
             node, returned = self.leader(), threading.Event()
-            node.faults.append(functools.partial(fault, node, returned))
+            node.proxy.faults.append(functools.partial(fault, node, returned))
             self.call()
             returned.set()
-            if not node.take_fault():
+            if not node.proxy.take_fault():
                 return
 
     def closed(self) -> None:
@@ -277,9 +190,8 @@ class Trial:
 
     def freeze(self) -> None:
         node = self.leader()
-        node.process.send_signal(signal.SIGSTOP)
-        self.served(but=node)
-        node.process.send_signal(signal.SIGCONT)
+        with frozen(node):
+            self.served(but=node)
 
     def kill(self) -> None:
         """Kills the leader between a commit and its reply."""
@@ -296,12 +208,31 @@ class Trial:
         """No key was charged twice, and none that the program saw succeed was forgotten."""
         node = self.served()
         for key, succeeded in self.results.items():
-            reply = next(r for _ in attempts(f"the count of {key}") if (r := node.call("LIMIT", "api", key, "0")))
+            reply = node.await_reply("LIMIT", "api", key, "0")
             if not succeeded <= (count := BURST - int(reply[2])) <= 1:
                 raise Failure(f"one call for {key} was counted {count} times")
 
+    def audit_after(self, action: Callable[[], object]) -> None:
+        action()
+        self.audit()
 
-def main(description: str | None, clients: Iterable[str], test: Callable[[str], bool]) -> None:
+
+ListSteps = Callable[[str, contextlib.ExitStack, Path], Steps]  # takes a client's name and a new directory
+
+
+def run_steps(prefix: str, list_steps: ListSteps, client: str) -> bool:
+    """Stops at the first failure."""
+    with tempfile.TemporaryDirectory(prefix=f"stint-{SCRIPT.name}-") as name, contextlib.ExitStack() as cleanup:
+        directory = Path(name)
+        try:
+            return all(report(f"{prefix}{client}/{step}", action, directory / "log") for step, action in list_steps(client, cleanup, directory))
+        except ERRORS as error:
+            report_failure(f"{prefix}{client}/setup", error, directory / "log")
+            return False
+
+
+def main(description: str | None, prefix: str, clients: Iterable[str], list_steps: ListSteps) -> None:
+    """prefix begins the name of each case."""
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     known = {name.lower(): name for name in clients}
     parser.add_argument("clients", nargs="*", help=", ".join(known.values()))
@@ -311,7 +242,7 @@ def main(description: str | None, clients: Iterable[str], test: Callable[[str], 
     try:
         run(ROOT, "make", "-s", "build")
         with ThreadPoolExecutor(2) as pool:
-            failed = list(pool.map(test, (known[name] for name in names))).count(False)
+            failed = list(pool.map(functools.partial(run_steps, prefix, list_steps), (known[name] for name in names))).count(False)
         if failed:
             raise Failure(f"{failed} of {len(names)} clients fail")
     except (Failure, OSError) as error:

@@ -1,5 +1,6 @@
 """Ports for servers that cannot be given a listening socket."""
 
+import contextlib
 import socket
 import sys
 
@@ -20,3 +21,9 @@ def free_port() -> int:
     if sys.platform != "linux":
         s.close()
     return port
+
+
+def is_listening(port: int) -> bool:
+    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
+        return True
+    return False

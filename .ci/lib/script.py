@@ -2,7 +2,7 @@
 
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -23,10 +23,16 @@ def run(directory: Path, *command: str | Path) -> str:
     return done.stdout
 
 
-def attempts(goal: str) -> Iterator[None]:
-    """Yields until the caller leaves the loop, or fails at the deadline."""
-    end = time.monotonic() + DEADLINE
+def attempts(goal: str, seconds: float = 0) -> Iterator[None]:
+    """Yields until the caller leaves the loop, or fails after so many seconds, by default DEADLINE."""
+    seconds = seconds or DEADLINE
+    end = time.monotonic() + seconds
     while time.monotonic() < end:
         yield
         time.sleep(0.02)
-    raise Failure(f"waited {DEADLINE} s for {goal}")
+    raise Failure(f"waited {seconds} s for {goal}")
+
+
+def wait_until[T](goal: str, probe: Callable[[], T | None], seconds: float = 0) -> T:
+    """Returns the first result of probe that is true."""
+    return next(result for _ in attempts(goal, seconds) if (result := probe()))

@@ -9,10 +9,12 @@ import socket
 import ssl
 import subprocess
 
+from lib.script import Failure
+
+from .backends import CLOCK, DEADLINE, FILES, eventually, start_api
 from .checks import Caller, check_causes, check_limits, check_refusal
 from .pod import Pod, anonymous, render
 from .recipes import documented, replace, start_gateway
-from .servers import CLOCK, DEADLINE, FILES, Failure, eventually, start_api
 
 NAME = "stint.default.svc"
 TOKEN = "a-token-for-gateways"

@@ -4,9 +4,12 @@ import concurrent.futures
 import contextlib
 import http.client
 import re
-import subprocess
+from functools import partial
 
-from .servers import DEADLINE, Failure
+from lib.report import report
+from lib.script import Failure
+
+from .backends import DEADLINE
 
 # Ways to ask for /login, and headers that make a request look like another one.
 LOGINS = ["/login", "//login", "/./login", "/x/../login", "/%6Cogin", "/login/", "/LOGIN", "/login;a=b",
@@ -20,17 +23,13 @@ BALANCER = "127.0.2.1"  # the address of a load balancer that Traefik trusts
 
 
 class Report:
-    """Runs checks, and prints their results as go test does."""
+    """Runs checks, and counts those that fail."""
 
     failures = 0
 
     def __call__(self, name, function, *arguments):
-        try:
-            function(*arguments)
-            print(f"--- PASS: {name}\n", end="")  # one write, because two threads report
-        except (Failure, OSError, http.client.HTTPException, subprocess.SubprocessError) as error:
+        if not report(name, partial(function, *arguments)):
             self.failures += 1
-            print(f"--- FAIL: {name}: {error}\n", end="")
 
 
 class Caller:

@@ -5,16 +5,18 @@ import contextlib
 import hashlib
 import itertools
 import pathlib
-import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from lib.script import Failure
+from lib.servers import Stint, frozen, killed
+
+from .backends import DEADLINE, eventually, start_api
 from .checks import Caller, Report
-from .nodes import Node, await_leader, write_limits
+from .nodes import await_ready, is_ready, read_usage, start_node, write_limits
 from .recipes import documented, start_gateway
-from .servers import DEADLINE, Failure, eventually, start_api
 
 GATEWAY_NAMES = ["nginx", "Caddy", "HAProxy", "Envoy"]
 STREAK = 20  # so many requests in a row reach every node that a gateway uses
@@ -64,56 +66,37 @@ def send_traffic(caller: Caller) -> Iterator[list[Result]]:
     results.extend(future.result() for future in pending)
 
 
-@contextlib.contextmanager
-def freeze(nodes: list[Node]) -> Iterator[None]:
-    with contextlib.ExitStack() as stack:
-        for node in nodes:
-            node.process.send_signal(signal.SIGSTOP)
-            stack.callback(node.process.send_signal, signal.SIGCONT)
-        yield
-
-
-@contextlib.contextmanager
-def kill(nodes: list[Node]) -> Iterator[None]:
-    with contextlib.ExitStack() as stack:
-        for node in nodes:
-            node.kill()
-            stack.callback(node.start)
-        yield
-
-
-def pause_leader(_: Caller, nodes: list[Node]) -> None:
-    with freeze(nodes[:1]):
+def pause_leader(_: Caller, nodes: list[Stint]) -> None:
+    with frozen(nodes[0]):
         time.sleep(PAUSE)
 
 
-def freeze_leader(caller: Caller, nodes: list[Node]) -> None:
-    with freeze(nodes[:1]):
+def freeze_leader(caller: Caller, nodes: list[Stint]) -> None:
+    with frozen(nodes[0]):
         await_denials(caller, "spent")
 
 
-def kill_leader(caller: Caller, nodes: list[Node]) -> None:
-    with kill(nodes[:1]):
+def kill_leader(caller: Caller, nodes: list[Stint]) -> None:
+    with killed(nodes[0]):
         await_denials(caller, "spent")
 
 
-def lose_quorum(caller: Caller, nodes: list[Node]) -> None:
+def lose_quorum(caller: Caller, nodes: list[Stint]) -> None:
     """The gateway keeps using the survivor, although the survivor is not ready."""
-    with kill(nodes[1:]):
-        eventually("the survivor is not ready", lambda: not nodes[0].is_ready())
+    with killed(*nodes[1:]):
+        eventually("the survivor is not ready", lambda: not is_ready(nodes[0]))
         await_denials(caller, "guarded", 429 if caller.name == "Envoy" else 503)
 
 
-def restart_in_turn(_: Caller, nodes: list[Node]) -> None:
+def restart_in_turn(_: Caller, nodes: list[Stint]) -> None:
     for node in nodes:
-        node.process.terminate()
-        node.process.wait(DEADLINE)
+        node.stop(DEADLINE)
         node.start()
-        await_leader(nodes)
+        await_ready(nodes)
 
 
-def kill_all(caller: Caller, nodes: list[Node]) -> None:
-    with kill(nodes):
+def kill_all(caller: Caller, nodes: list[Stint]) -> None:
+    with killed(*nodes):
         await_denials(caller, "login", 503)
         if (status := send(caller, "spent").status) != 200:
             raise Failure(f"the product does not fail open: status {status}")
@@ -123,16 +106,16 @@ FAULTS = {"a short pause": pause_leader, "a frozen leader": freeze_leader, "a ki
           "a lost quorum": lose_quorum, "a rolling restart": restart_in_turn, "no stint at all": kill_all}
 
 
-def check_fault(caller: Caller, nodes: list[Node], fault: Callable[[Caller, list[Node]], None]) -> None:
+def check_fault(caller: Caller, nodes: list[Stint], fault: Callable[[Caller, list[Stint]], None]) -> None:
     """No spent login passes, the product stays open, nothing is charged twice, and limits apply again afterwards."""
     with send_traffic(caller) as results:
-        fault(caller, await_leader(nodes))
-        leader = await_leader(nodes)[0]
+        fault(caller, await_ready(nodes))
+        leader = await_ready(nodes)[0]
         await_denials(caller, "spent")
     new = [result for result in results if result.key.startswith("new-")]
     passed = [result for result in results if result.status == 200]
     part = "api,api_key" if caller.name == "Envoy" else "header:X-Api-Key"
-    usage = [leader.read_usage(f"{part}(sha256)={hashlib.sha256(result.key.encode()).hexdigest()}") for result in new]
+    usage = [read_usage(leader, f"{part}(sha256)={hashlib.sha256(result.key.encode()).hexdigest()}") for result in new]
     counts = {"spent logins pass": sum(result.key == "login" for result in passed),
               "requests within their limit fail": sum(result.status != 200 for result in new),
               "requests are charged twice": sum(used > 1 for used in usage)}
@@ -153,7 +136,7 @@ def test(name: str, stack: contextlib.ExitStack, folder: pathlib.Path, report: R
     options = write_limits(folder)
     if name == "Caddy":
         options += documented(r"For Caddy, add `(.*?)`").split()
-    nodes = await_leader([Node(stack, folder, digit, ports, options) for digit in "345"])
+    nodes = await_ready([start_node(stack, folder, digit, ports, options) for digit in "345"])
     caller = Caller(name, start_gateway(stack, name, [], ports, folder, long_timeouts=False), 0, 1)
     for key in "login", "guarded", "spent":
         await_denials(caller, key)

@@ -5,9 +5,11 @@ import pathlib
 import re
 import urllib.request
 
+from lib.script import Failure
+
+from .backends import CLOCK, DEADLINE, FILES, start_api, start_stint
 from .checks import Caller, Report
 from .recipes import documented, replace, start_gateway
-from .servers import CLOCK, DEADLINE, FILES, Failure, start_api, start_stint
 
 
 def check_customers(caller: Caller, api_keys: list[str], http_port: int) -> None:

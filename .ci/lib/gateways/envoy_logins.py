@@ -2,22 +2,23 @@
 
 import contextlib
 import pathlib
-import subprocess
 import textwrap
 
+from lib.script import Failure
+from lib.servers import Stint
+
+from .backends import FILES, eventually, start_api
 from .checks import Caller, Report, check_login
-from .nodes import Node, await_leader
+from .nodes import await_ready, start_node
 from .recipes import find, replace, start_gateway
-from .servers import FILES, STINT, Failure, eventually, start_api
 
 
-def apply_comment(node: Node, folder: pathlib.Path) -> None:
+def apply_comment(node: Stint) -> None:
     text = (FILES / "envoy-limits.yaml").read_text()
     policies = find(r"((?: +#     policies:\n)(?: +#.*\n)+)", text)
-    (folder / "policies.yaml").write_text(textwrap.dedent(policies.replace("#", " ")))
-    (folder / "envoy-limits.yaml").write_text(replace(text, r"rate_limit: \{unit: minute, requests_per_unit: 5\}", find("#     (policy: .*)", text)))
-    args = find("run: stint (apply policies.*)", text).split()
-    subprocess.run([STINT, *args, "--addr", f"127.0.0.1:{node.port}"], cwd=folder, check=True, stdout=subprocess.DEVNULL)
+    (node.directory / "policies.yaml").write_text(textwrap.dedent(policies.replace("#", " ")))
+    (node.directory / "envoy-limits.yaml").write_text(replace(text, r"rate_limit: \{unit: minute, requests_per_unit: 5\}", find("#     (policy: .*)", text)))
+    node.run_cli(*find("run: stint (apply policies.*)", text).split())
 
 
 def check_outage(caller: Caller) -> None:
@@ -35,8 +36,8 @@ def check_outage(caller: Caller) -> None:
 
 def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:
     ports = {"8000": start_api(stack).server_port}
-    survivor, *others = await_leader([Node(stack, folder, digit, ports, ["--fail", "open"]) for digit in "345"])
-    apply_comment(survivor, folder)
+    survivor, *others = await_ready([start_node(stack, folder, digit, ports, ["--fail", "open"]) for digit in "345"])
+    apply_comment(survivor)
     caller = Caller("Envoy", start_gateway(stack, "Envoy", [], ports, folder), 0, 1)
     report("Envoy limits logins by a policy", check_login, caller)
     for node in others:

@@ -9,10 +9,12 @@ import re
 import subprocess
 import urllib.request
 
+from lib.script import Failure
+
 from . import jwt
+from .backends import CLOCK, DEADLINE, FILES, STINT, start_api, start_stint
 from .checks import BALANCER, Caller, Report, check_causes, check_login
 from .recipes import GATEWAYS, start_gateway
-from .servers import CLOCK, DEADLINE, FILES, STINT, Failure, start_api, start_stint
 from .spellings import check_rule, check_same_logins
 from .uploads import ENABLE_HTTP2
 

@@ -9,6 +9,9 @@ import subprocess
 import textwrap
 import time
 
+from lib.script import Failure
+
+from .backends import CLOCK, FILES, start_api, start_stint
 from .checks import (
     CHUNKED,
     CHUNKS,
@@ -22,7 +25,6 @@ from .checks import (
 )
 from .recipes import documented, find, start_gateway
 from .resends import Relay, check_crash, check_refused_connection
-from .servers import CLOCK, FILES, Failure, start_api, start_stint
 
 TOKEN = "SECRET"
 FREE, PRO = 2, 4  # requests

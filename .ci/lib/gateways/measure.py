@@ -7,15 +7,19 @@ import statistics
 import subprocess
 import urllib.parse
 
+from lib.ports import free_port
+from lib.script import Failure
+from lib.servers import Server
+
+from .backends import start_stint
 from .recipes import ENVOY_ON_HTTP, start_gateway
-from .servers import Failure, free_port, start, start_stint
 
 PLENTY = "token-bucket 1000000 1000000/s"  # a limit that refuses nothing
 
 
-def cpu(process):
-    """The CPU time that a process has used, in µs."""
-    fields = pathlib.Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
+def cpu(server):
+    """The CPU time that a server has used, in µs."""
+    fields = pathlib.Path(f"/proc/{server.process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) * 10000  # user and system, counted in 1/100 s
 
 
@@ -38,7 +42,7 @@ def measure(stack, folder):
     api_port = free_port()
     (folder / "api.conf").write_text("daemon off; master_process off; pid pid; events {} http { access_log off; "
                                      f"keepalive_requests 1000000000; server {{ listen 127.0.0.1:{api_port}; return 200; }} }}")
-    api = start(stack, ["nginx", "-e", "stderr", "-p", folder, "-c", "api.conf"], api_port, folder)
+    api = Server(stack, folder, ["nginx", "-e", "stderr", "-p", folder, "-c", "api.conf"], api_port).start()
 
     subjects = {}  # by title: the process whose CPU time counts, and the load
     for title, name, changes in (

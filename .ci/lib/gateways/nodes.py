@@ -4,13 +4,12 @@ import contextlib
 import http.client
 import pathlib
 import re
-import socket
-import subprocess
 
 from lib.ports import free_port
+from lib.servers import Stint
 
-from .recipes import documented
-from .servers import DEADLINE, STINT, Failure, eventually, start
+from .backends import DEADLINE, STINT, eventually
+from .recipes import documented, replace
 
 LIMIT = 3
 POLICIES = f"""policies:
@@ -42,53 +41,32 @@ def write_limits(folder: pathlib.Path) -> list[str]:
     return options
 
 
-class Node:
-    """A node that runs the guide's command, in which $i is digit. ports maps the guide's ports to those of this run, and is filled here."""
-
-    process: subprocess.Popen[bytes]
-
-    def __init__(self, stack: contextlib.ExitStack, folder: pathlib.Path, digit: str, ports: dict[str, int], options: list[str]) -> None:
-        command = documented(r"  stint (--node-id .*?) &\n").replace("\\\n", "").replace("${i}", digit).replace("$i", digit)
-        command = re.sub(r"(?<=:)\d{4}\b", lambda usual: str(ports.setdefault(usual[0], free_port())), command)
-        self.command = [str(STINT), *command.split(), *options]
-        self.stack = stack
-        self.folder = folder / digit
-        self.port = ports[f"6{digit}90"]
-        self.admin_port = ports[f"6{digit}81"]
-        self.folder.mkdir()
-        self.start()
-
-    def start(self) -> None:
-        self.process = start(self.stack, self.command, self.admin_port, self.folder)
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def is_ready(self) -> bool:
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.admin_port, DEADLINE)) as connection:
-            connection.request("GET", "/readyz")
-            return connection.getresponse().status == 200
-
-    def is_leader(self) -> bool:
-        with socket.create_connection(("127.0.0.1", self.port), DEADLINE) as connection, connection.makefile("rb") as reply:
-            connection.sendall(b"INFO cluster\r\n")
-            return b"raft_state:leader" in reply.read(int(reply.readline()[1:]))
-
-    def read_usage(self, key: str) -> int:
-        """Returns what a key has used of the policy "product". An election may delay the reply."""
-        for _ in range(DEADLINE):
-            with socket.create_connection(("127.0.0.1", self.port), DEADLINE) as connection, connection.makefile() as reply:
-                connection.sendall(f"LIMIT product {key} 1 PEEK\r\n".encode())
-                first = reply.readline()
-                if first.startswith("*"):
-                    _allowed, limit, remaining = (int(reply.readline()[1:]) for _ in range(3))
-                    return limit - remaining
-            eventually("the node is ready", self.is_ready)
-        raise Failure(f"LIMIT replies {first}")
+def start_node(stack: contextlib.ExitStack, folder: pathlib.Path, digit: str, ports: dict[str, int], options: list[str]) -> Stint:
+    """Runs the guide's command, in which $i is digit. ports maps the guide's ports to those of this run, and is filled here."""
+    command = documented(r"  stint (--node-id .*?) &\n").replace("\\\n", "").replace("${i}", digit).replace("$i", digit)
+    command = re.sub(r"(?<=:)\d{4}\b", lambda usual: str(ports.setdefault(usual[0], free_port())), command)
+    port = ports[f"6{digit}90"]
+    command = replace(command, f"--addr 127.0.0.1:{port} ", "")  # Stint passes it
+    (folder / digit).mkdir()
+    node = Stint(stack, folder / digit, *command.split(), *options, name=f"n{digit}", address=port, binary=STINT)
+    node.ports.append(ports[f"6{digit}81"])
+    return node.start()
 
 
-def await_leader(nodes: list[Node]) -> list[Node]:
+def is_ready(node: Stint) -> bool:
+    _, admin_port = node.ports
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", admin_port, DEADLINE)) as connection:
+        connection.request("GET", "/readyz")
+        return connection.getresponse().status == 200
+
+
+def read_usage(node: Stint, key: str) -> int:
+    """Returns what a key has used of the policy "product". An election may delay the reply."""
+    _allowed, limit, remaining, *_ = node.await_reply("LIMIT", "product", key, "1", "PEEK")
+    return int(limit) - int(remaining)
+
+
+def await_ready(nodes: list[Stint]) -> list[Stint]:
     """Waits until all nodes are ready, and returns them with the leader first."""
-    eventually("all nodes are ready", lambda: all(node.is_ready() for node in nodes) and any(node.is_leader() for node in nodes))
-    return sorted(nodes, key=Node.is_leader, reverse=True)
+    eventually("all nodes are ready", lambda: all(map(is_ready, nodes)) and any(node.is_leader() for node in nodes))
+    return sorted(nodes, key=Stint.is_leader, reverse=True)

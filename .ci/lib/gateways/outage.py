@@ -2,9 +2,12 @@
 
 import subprocess
 
+from lib.script import Failure
+from lib.servers import start_cluster
+
+from .backends import STINT, eventually, prepare_stint, start_api
 from .checks import Caller
 from .recipes import GATEWAYS, documented, start_gateway
-from .servers import STINT, Failure, eventually, free_port, start_api, start_stint
 
 MODES = {"error": 200, "open": 200, "closed": 503}  # what callers get without a quorum
 POLICIES = ("policies:\n  once: {sliding-log: {limit: 1, period: 1h}}\n"
@@ -42,18 +45,17 @@ def check_site(caller):
 
 
 def test(stack, folder, report):
-    api, raft, nodes = start_api(stack), [f"127.0.0.1:{free_port()}" for _ in range(2)], []
+    api, nodes = start_api(stack), {}  # with their ports
     for name, text in ("policies", POLICIES), ("rules", RULES), ("envoy", ENVOY):
         (folder / f"{name}.yaml").write_text(text)
-    for i, address in enumerate(raft):
-        (home := folder / f"n{i}").mkdir()
-        nodes.append(start_stint(stack, home, folder / "rules.yaml", folder / "envoy.yaml", "--policies", folder / "policies.yaml", "--dir", home / "data",
-                                 "--node-id", f"n{i}", "--raft-addr", address, "--join", ",".join(raft), "--bootstrap-expect", "2", "--raft-insecure",
-                                 durability=()))
-    ports = nodes[0][1] | {"8000": api.server_port}
+    for name in "n0", "n1":
+        node, ports = prepare_stint(stack, folder, "rules.yaml", "envoy.yaml", "--policies", "policies.yaml", "--raft-insecure", name=name)
+        nodes[node] = ports
+    survivor, victim = start_cluster(list(nodes))
+    ports = nodes[survivor] | {"8000": api.server_port}
 
     def limit():
-        return subprocess.run([STINT, "call", "--addr", f"127.0.0.1:{ports['6390']}", "LIMIT", "error-mode", "probe"], check=False, capture_output=True, text=True)
+        return subprocess.run([STINT, "call", "--addr", survivor.addr, "LIMIT", "error-mode", "probe"], check=False, capture_output=True, text=True)
 
     eventually("the cluster decides", lambda: limit().returncode == 0)
     callers = []
@@ -69,7 +71,7 @@ def test(stack, folder, report):
     site = start_gateway(stack, "nginx", [("proxy_pass http://api;", f"root {folder}; index index.html;")], ports, folder)
     report("nginx serves files", check_site, Caller("nginx", site, 0, 99))
 
-    nodes[1][0].kill()
+    victim.kill()
     eventually("the node knows of the outage", lambda: "CLUSTERDOWN" in (done := limit()).stdout + done.stderr)
     for caller in callers:
         for mode, status in MODES.items():

@@ -1,8 +1,11 @@
 """Every gateway in front of one stint on loopback, which then hangs and then is gone."""
 
-import signal
 import subprocess
 
+from lib.script import Failure
+from lib.servers import frozen
+
+from .backends import CLOCK, FILES, start_api, start_stint
 from .checks import (
     BALANCER,
     Balanced,
@@ -13,7 +16,6 @@ from .checks import (
     check_refusal,
 )
 from .recipes import ENVOY_ON_HTTP, GATEWAYS, documented, start_gateway
-from .servers import CLOCK, FILES, Failure, start_api, start_stint
 from .spellings import check_closed_logins, find_limited_logins
 
 
@@ -65,9 +67,8 @@ def test(stack, folder, report):
     report("Envoy without HTTP/2 causes a warning", check_causes, folder / "log", ["envoy_http1"])
 
     logins = {caller: find_limited_logins(caller) for caller in callers if caller.name in GATEWAYS and not caller.closed}
-    stint.send_signal(signal.SIGSTOP)
-    report("stint is slow", check_no_answer, with_timeout)
-    stint.send_signal(signal.SIGCONT)
+    with frozen(stint):
+        report("stint is slow", check_no_answer, with_timeout)
     for caller in callers:
         report(f"{caller.name} goes on", lambda caller=caller: check_refusal(caller.ask(headers=caller.key)))
     stint.kill()

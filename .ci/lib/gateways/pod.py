@@ -16,7 +16,11 @@ import tempfile
 
 import yaml
 
-from .servers import DEADLINE, ROOT, STINT, Failure, free_port, start
+from lib.ports import free_port
+from lib.script import ROOT, Failure
+from lib.servers import Server
+
+from .backends import DEADLINE, STINT
 
 PACKAGE = ROOT / "cmd/stint/package"
 
@@ -64,7 +68,7 @@ class Pod:
         self.update(objects)
         variables = image_variables() | {v["name"]: v.get("value", "$(POD)").replace("$(POD)", "stint-0") for v in self.container["env"]}
         self.environment = {name: self.moved(value) for name, value in variables.items()}
-        self.process = start(stack, [STINT], self.port("metrics"), folder, self.environment)
+        self.process = Server(stack, folder, [STINT], self.port("metrics"), env=self.environment).start().process
 
     def moved(self, text):
         paths = "|".join(mount["mountPath"] for mount in self.mounts.values() if mount["mountPath"] != "/tmp")

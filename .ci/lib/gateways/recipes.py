@@ -1,12 +1,17 @@
 """Starts gateways with the files of docs/gateways. Only ports, timeouts and what a test names are changed."""
 
 import json
+import os
 import re
 import textwrap
 from typing import NamedTuple
 
+from lib.ports import free_port
+from lib.script import ROOT, Failure
+from lib.servers import Server
+
+from .backends import FILES, eventually
 from .checks import BALANCER, Caller
-from .servers import FILES, ROOT, Failure, eventually, free_port, start
 
 PAGES = ("docs/guides/gateways.md", "docs/reference/gateways.md")
 
@@ -102,7 +107,8 @@ def start_gateway(stack, name, changes, ports, folder, recipe=None, long_timeout
     usual = rf"\b(6[{nodes}]8[02]|8000|8080|9901)\b|@stint\b"
     for file, text in files.items():
         (home / file).write_text(re.sub(usual, lambda found: str(ports[found[0]]), text))
-    start(stack, gateway.command.split(), port, home)
+    environment = os.environ | {"XDG_CONFIG_HOME": str(home), "XDG_DATA_HOME": str(home)}  # Caddy writes there
+    Server(stack, home, gateway.command.split(), port, env=environment).start()
     if name == "Traefik":  # it listens before it has read its routes
         eventually("Traefik has its routes", lambda: Caller(name, port, 0, 250).ask().status != 404)
     return port

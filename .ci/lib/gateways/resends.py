@@ -7,12 +7,13 @@ import socket
 import threading
 
 from lib.ports import free_port
+from lib.script import Failure
 
+from .backends import start_api, start_stint
 from .checks import Caller, Report
 from .cluster import GATEWAY_NAMES, STREAK, await_denials, send
-from .nodes import Node, write_limits
+from .nodes import start_node, write_limits
 from .recipes import start_gateway
-from .servers import Failure, start_api, start_stint
 
 FATAL_KEY = "fatal-key"
 
@@ -99,7 +100,7 @@ def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> N
     _, ports = start_stint(stack, folder, folder / "rules.yaml", folder / "envoy-rules.yaml", "--policies", folder / "policies.yaml")
     ports["8000"] = start_api(stack).server_port
     isolated: dict[str, int] = {}  # the ports of a node that finds no peers
-    Node(stack, folder, "3", isolated, options)
+    start_node(stack, folder, "3", isolated, options)
 
     for name in GATEWAY_NAMES:
         usual = "6382" if name == "Envoy" else "6380"

@@ -3,8 +3,10 @@
 import itertools
 import socket
 
+from lib.script import Failure
+
+from .backends import DEADLINE
 from .checks import LOGINS, Caller
-from .servers import DEADLINE, Failure
 
 PREFIXES = ["/", "//", "/./", "/x/../", "/x/%2e%2E/", "/%2f", "/;a/", "/x/..;/", "/x%2Fy/../", "/%zz/../", "/%00/../", "/%ff/../",
             "/%0a/../", "/%3f/../", "/a,b/../", "http://127.0.0.1/", "/.%2F", "/.;a/", "/x%2F..%2F", "/x/%2e%2e%2f"]

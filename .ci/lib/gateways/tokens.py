@@ -4,18 +4,11 @@ import hashlib
 import json
 import subprocess
 
+from lib.script import Failure
+
+from .backends import CLOCK, DEADLINE, FILES, STINT, eventually, start_api, start_stint
 from .checks import Caller, check_causes
 from .recipes import documented, replace, start_gateway
-from .servers import (
-    CLOCK,
-    DEADLINE,
-    FILES,
-    STINT,
-    Failure,
-    eventually,
-    start_api,
-    start_stint,
-)
 
 TOKENS = 300_000  # of each completion; the budget of the guide is 1,000,000
 KEY = "ai,api_key(sha256)=" + hashlib.sha256(b"key-1").hexdigest()

@@ -3,14 +3,15 @@
 import contextlib
 import http.server
 import pathlib
-import threading
 
 from lib.ports import free_port
+from lib.script import Failure
+from lib.servers import serve_in_thread
 
+from .backends import start_api
 from .checks import Caller, Report
 from .cluster import send
 from .recipes import start_gateway
-from .servers import Failure, start_api
 
 UNCHARGED = {"X-RateLimit-Uncharged": "1"}
 CLOSED = {"X-RateLimit-Mode": "closed"}
@@ -38,13 +39,10 @@ SCRIPTS = {
 
 
 class ScriptedNodes(http.server.HTTPServer):
-    def __init__(self, stack: contextlib.ExitStack) -> None:
+    def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), ScriptedHandler)
         self.script: list[str] = []
         self.tries = 0
-        stack.enter_context(self)
-        threading.Thread(target=self.serve_forever, args=[0.02]).start()
-        stack.callback(self.shutdown)
 
 
 class ScriptedHandler(http.server.BaseHTTPRequestHandler):
@@ -82,7 +80,7 @@ def check_mixed_failures(caller: Caller, nodes: ScriptedNodes) -> None:
 
 
 def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:
-    nodes = ScriptedNodes(stack)
+    nodes = serve_in_thread(stack, ScriptedNodes())
     ports = {f"6{digit}80": nodes.server_port for digit in "345"} | {"8000": start_api(stack).server_port}
     caller = Caller("nginx", start_gateway(stack, "nginx", [], ports, folder), 0, 1)
     for script in SCRIPTS:

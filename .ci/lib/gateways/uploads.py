@@ -2,13 +2,15 @@
 
 import copy
 import re
-import socket
 import subprocess
 
+from lib import resp
+from lib.script import Failure
+
 from . import jwt
+from .backends import CLOCK, DEADLINE, FILES, start_api, start_stint
 from .checks import CHUNKED, CHUNKS, Caller, check_causes, check_refusal
 from .recipes import GATEWAYS, start_gateway
-from .servers import CLOCK, DEADLINE, FILES, Failure, start_api, start_stint
 
 QUOTA = 10_000_000  # bytes
 RULES = f"""rules:
@@ -36,10 +38,7 @@ def commented_lines(name):
 
 
 def read_remaining(port, caller):
-    with socket.create_connection(("127.0.0.1", port), DEADLINE) as connection, connection.makefile() as reply:
-        connection.sendall(f"LIMIT @bytes header:X-Customer={caller.key['X-Customer']} 1 PEEK\r\n".encode())
-        _size, _allowed, _limit, left = (int(reply.readline()[1:]) for _ in range(4))
-        return left
+    return int(resp.call(port, "LIMIT", "@bytes", f"header:X-Customer={caller.key['X-Customer']}", "1", "PEEK")[2])
 
 
 def check_cost(port, caller, body, headers, status, cost):
@@ -80,9 +79,7 @@ def check_framing(port, api, caller, protocol, methods, rejections=("411", "rese
 
 
 def spend(port, customer, units):
-    with socket.create_connection(("127.0.0.1", port), DEADLINE) as connection, connection.makefile() as reply:
-        connection.sendall(f"LIMIT @bytes header:X-Customer={customer} {units}\r\n".encode())
-        reply.readline()
+    resp.call(port, "LIMIT", "@bytes", f"header:X-Customer={customer}", str(units))
 
 
 def check_spent_limit(port, api, caller, protocol):

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from lib.script import Failure
+from lib.servers import elect
 from lib.syncs import delay_syncs
 
 from .cluster import POLL_INTERVAL, RAFT_PORT, Cluster, Node, wait_for
@@ -32,9 +33,9 @@ def block_leader_port(cluster: Cluster) -> str:
     leader.expect_reason("ok", "api", "spent")
     since = time.monotonic()
     cluster.bridge.drop_packets(f"ip daddr {leader.host.ip} tcp dport {RAFT_PORT}")
-    unready = max(wait_for(partial(node.expect_unready, leader.raft_address), UNREADY_BOUND, since) for node in followers)
+    unready = max(wait_for(partial(node.expect_unready, leader.raft_addr), UNREADY_BOUND, since) for node in followers)
     for node in followers:
-        node.expect_problem(leader.raft_address)
+        node.expect_problem(leader.raft_addr)
     reported = wait_for(partial(leader.expect_problem, "RAFT TRANSFER", *(node.name for node in followers)), 2 * UNREADY_BOUND, since)
 
     since = time.monotonic()
@@ -56,22 +57,30 @@ def expect_received(node: Node, total_bytes: int) -> None:
         raise Failure(f"{node.name} has received {received} bytes, want at least {total_bytes}")
 
 
-def silence_snapshot(cluster: Cluster) -> str:
-    """A follower vanishes while it receives a snapshot, and returns at another address, as a rescheduled pod does."""
+def start_snapshot(cluster: Cluster, mbit: int) -> None:
+    """The last node returns, and begins to receive a snapshot of 30 MB at so many Mbit/s."""
     leader, other, follower = cluster.nodes
     follower.kill()
     write_values(leader, 30 * MB)  # more than the log keeps after a snapshot
     for node in leader, other:
         node.call("RAFT", "SNAPSHOT")
-    follower.host.limit_bandwidth(10)
+    follower.host.limit_bandwidth(mbit)
+    received = follower.host.count_received_bytes()
     follower.start()
-    wait_for(partial(expect_received, follower, 2 * MB))
+    wait_for(partial(expect_received, follower, received + 2 * MB))
+
+
+def silence_snapshot(cluster: Cluster) -> str:
+    """A follower vanishes while it receives a snapshot, and returns at another address, as a rescheduled pod does."""
+    follower = cluster.nodes[-1]
+    start_snapshot(cluster, mbit=10)
 
     cluster.bridge.drop_packets(f"ip saddr {follower.host.ip}")
     cluster.bridge.drop_packets(f"ip daddr {follower.host.ip}")
     follower.kill()
     follower.host.restore_bandwidth()
     follower.host.set_ip("10.0.0.103")
+    cluster.enroll(follower)
     follower.start()
     ready = wait_for(follower.expect_ready, SNAPSHOT_BOUND)
     snapshot_bytes = int(follower.read_raft_info("snapshot_bytes"))
@@ -102,14 +111,15 @@ def crash_with_slow_syncs(cluster: Cluster) -> str:
     leader, *survivors = cluster.nodes
     for node in survivors:
         node.kill()
-        node.start(delay_syncs(SYNC_MS))
+        node.wrapper = *node.wrapper, *delay_syncs(SYNC_MS)
+        node.start()
         wait_for(node.expect_ready)
     cluster.elect_first_node()
     commit = wait_for(leader.expect_decision)
     if commit < SYNC_MS / 1000:
         raise Failure(f"a commit took {commit:.3f} s, so strace does not delay the syncs")
 
-    wait_for(leader.take_leadership)  # slow syncs can have cost it the leadership again
+    elect(leader, [leader])  # slow syncs can have cost it the leadership again
     term = int(leader.read_raft_info("term"))
     since = time.monotonic()
     leader.kill()

@@ -4,15 +4,16 @@ A method named expect_… looks once, and raises a Failure that says what it saw
 """
 
 import contextlib
-import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from lib import resp
 from lib.script import DEADLINE, Failure, run
+from lib.servers import Server, Stint, elect
 
 from .network import Bridge, Host
 
@@ -46,73 +47,25 @@ def wait_for(expect: Callable[[], object], bound: float = DEADLINE, since: float
     return seconds
 
 
-class Node:
-    """Its clients use a Unix socket, which no fault of the network affects."""
+class Node(Stint):
+    """A node or a sidecar on a host. Its clients use a Unix socket, which no fault of the network affects."""
 
-    def __init__(self, name: str, host: Host, binary: Path, directory: Path) -> None:
-        self.name = name
+    def __init__(self, cleanup: contextlib.ExitStack, directory: Path, name: str, host: Host, binary: Path, *options: str) -> None:
+        super().__init__(cleanup, directory, "--admin-addr", ADMIN_ADDRESS, *options,
+                         name=name, address=directory / f"{name}.sock", binary=binary, log=f"{name}.log")
         self.host = host
-        self.binary = binary
-        self.directory = directory
-        self.socket_path = directory / f"{name}.sock"
-        self.join: list[str] = []
-        self.options: list[str] = []
-        self.process: subprocess.Popen[bytes] | None = None
-
-    @property
-    def raft_address(self) -> str:
-        return f"{self.host.ip}:{RAFT_PORT}"
-
-    @property
-    def pid(self) -> int:
-        if not self.process:
-            raise Failure(f"{self.name} has not started")
-        return self.process.pid
-
-    def start(self, wrapper: Sequence[str] = ()) -> None:
-        """Issues a new certificate each time, because it must name the host's current address."""
-        run(self.directory, *NEW_CERTIFICATE, "-CA", "ca.crt", "-CAkey", "ca.key", "-subj", f"/CN={self.name}",
-            "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=IP:{self.host.ip}",
-            "-keyout", f"{self.name}.key", "-out", f"{self.name}.crt")
-        with (self.directory / f"{self.name}.log").open("a") as log:
-            self.process = subprocess.Popen(
-                [*self.host.wrapper, *wrapper, self.binary, "--node-id", self.name, "--dir", self.name, "--policies", "policies.yaml",
-                 "--addr", f"unix:{self.socket_path}", "--admin-addr", ADMIN_ADDRESS,
-                 "--raft-addr", self.raft_address, "--join", ",".join(self.join), "--bootstrap-expect", str(len(self.join)),
-                 "--raft-tls-ca", "ca.crt", "--raft-tls-cert", f"{self.name}.crt", "--raft-tls-key", f"{self.name}.key", *self.options],
-                cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+        self.wrapper = host.wrapper
 
     def call(self, *args: str) -> list[str]:
-        """Returns the lines of the reply, without those that give a length."""
-        request = f"*{len(args)}\r\n" + "".join(f"${len(arg)}\r\n{arg}\r\n" for arg in args)
+        """Every error is a Failure, so that wait_for tries again."""
         try:
-            with socket.socket(socket.AF_UNIX) as connection:
-                connection.settimeout(REPLY_TIMEOUT)
-                connection.connect(str(self.socket_path))
-                connection.sendall(f"{request}QUIT\r\n".encode())
-                with connection.makefile() as replies:
-                    first = replies.readline()
-                    if not first or first.startswith("-"):
-                        raise Failure(f"{self.name} replies to {args[0]} with {first.strip() or 'nothing'}")
-                    lines = [first, *replies][:-1]
-        except OSError as error:
-            raise Failure(f"{self.name} does not reply to {args[0]}: {error}") from None
-        return [line.strip("+:\n") for line in lines if line[0] not in "*$"]
-
-    def read_log(self) -> str:
-        return (self.directory / f"{self.name}.log").read_text()
+            return resp.call(self.address, *args, timeout=REPLY_TIMEOUT)
+        except (Failure, OSError) as error:
+            raise Failure(f"{args[0]} fails on {self.name}: {error}") from None
 
     def expect_logged(self, text: str) -> None:
         if text not in self.read_log():
             raise Failure(f"{self.name} has not logged {text!r}")
-
-    def read_raft_info(self, field: str) -> str:
-        return next(line.partition(":")[2] for line in self.call("INFO", "cluster") if line.startswith(f"raft_{field}:"))
 
     def probe_readiness(self) -> tuple[str, str]:
         """Returns the HTTP status of /readyz, which is 000 without a response, and the reason."""
@@ -132,7 +85,7 @@ class Node:
 
     def expect_problem(self, *words: str) -> str:
         """Returns the whole report."""
-        done = subprocess.run([*self.host.wrapper, self.binary, "status", "--addr", f"unix:{self.socket_path}"], capture_output=True, text=True, check=False)
+        done = subprocess.run([*self.host.wrapper, self.binary, "status", "--addr", self.addr], capture_output=True, text=True, check=False)
         # The other lines name every node and its address, also in a healthy cluster.
         problems = "\n".join(line for line in done.stdout.splitlines() if line.startswith("PROBLEM"))
         if done.returncode != 1 or not all(word in problems for word in words):
@@ -148,11 +101,6 @@ class Node:
         """The request is allowed, so its decision needs a commit."""
         self.expect_reason("ok", "plenty", "key")
 
-    def take_leadership(self) -> None:
-        if self.call("RAFT", "LEADER")[:1] != [self.name]:
-            self.call("RAFT", "TRANSFER", self.name)
-            raise Failure(f"{self.name} does not lead")
-
 
 class Cluster:
     def __init__(self, size: int, binary: Path, directory: Path, cleanup: contextlib.ExitStack) -> None:
@@ -161,12 +109,21 @@ class Cluster:
         run(directory, *NEW_CERTIFICATE, "-subj", "/CN=stint nodes", "-addext", "keyUsage=critical,keyCertSign", "-keyout", "ca.key", "-out", "ca.crt")
         (directory / "policies.yaml").write_text(POLICIES)
         self.bridge = Bridge(cleanup)
-        self.nodes = [Node(f"n{i}", Host(f"n{i}", f"10.0.0.{i}", self.bridge, cleanup), binary, directory) for i in range(1, size + 1)]
+        self.nodes = [Node(cleanup, directory, f"n{i}", Host(f"n{i}", f"10.0.0.{i}", self.bridge, cleanup), binary, "--policies", "policies.yaml",
+                           "--raft-tls-ca", "ca.crt", "--raft-tls-cert", f"n{i}.crt", "--raft-tls-key", f"n{i}.key") for i in range(1, size + 1)]
+        self.raft_addrs = [f"{node.host.ip}:{RAFT_PORT}" for node in self.nodes]
         for node in self.nodes:
-            node.join = [peer.raft_address for peer in self.nodes]
-            cleanup.callback(node.kill)
+            self.enroll(node)
             node.start()
         self.elect_first_node()
+
+    def enroll(self, node: Node) -> None:
+        """Gives a node a Raft address and a certificate for the current address of its host."""
+        node.raft_addr = f"{node.host.ip}:{RAFT_PORT}"
+        node.join(self.raft_addrs)
+        run(self.directory, *NEW_CERTIFICATE, "-CA", "ca.crt", "-CAkey", "ca.key", "-subj", f"/CN={node.name}",
+            "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=IP:{node.host.ip}",
+            "-keyout", f"{node.name}.key", "-out", f"{node.name}.crt")
 
     def restart_all(self, *options: str) -> None:
         for node in self.nodes:
@@ -175,12 +132,9 @@ class Cluster:
             node.start()
         self.elect_first_node()
 
-    def spawn(self, *command: str) -> subprocess.Popen[bytes]:
+    def spawn(self, *command: str) -> None:
         """Starts a process that runs until the end of the case."""
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
-        self.cleanup.callback(process.wait)
-        self.cleanup.callback(process.kill)
-        return process
+        Server(self.cleanup, self.directory, command, log="others.log").spawn()
 
     @contextlib.contextmanager
     def send_checks(self) -> Iterator[None]:
@@ -203,7 +157,7 @@ class Cluster:
         """Returns once the first node leads, and every node is ready and has decided."""
         for node in self.nodes:
             wait_for(node.expect_ready)
-        wait_for(self.nodes[0].take_leadership)
+        elect(self.nodes[0], self.nodes[:1])
         for node in self.nodes:
             wait_for(node.expect_decision)
             wait_for(node.expect_ready)

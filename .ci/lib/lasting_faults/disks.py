@@ -4,23 +4,10 @@ import shutil
 import subprocess
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 
-from lib.script import Failure, run
-from lib.syncs import delay_running_syncs
+from lib.script import run
 
-from .cluster import Cluster, Node, wait_for
-
-
-def slow_down(cluster: Cluster, node: Node, sync_ms: int, every: int = 1) -> subprocess.Popen[bytes]:
-    """Returns once the syncs of the node are delayed. The delay ends with the returned process."""
-    def expect_traced() -> None:
-        if any("TracerPid:\t0\n" in status.read_text() for status in Path(f"/proc/{node.pid}/task").glob("*/status")):
-            raise Failure(f"strace has not attached to {node.name}")
-
-    tracer = cluster.spawn(*delay_running_syncs(node.pid, sync_ms, every))
-    wait_for(expect_traced)
-    return tracer
+from .cluster import Cluster, Node
 
 
 def move_to_own_disk(cluster: Cluster, node: Node) -> Callable[[], object]:

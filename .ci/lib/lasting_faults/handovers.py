@@ -8,10 +8,10 @@ from functools import partial
 from pathlib import Path
 
 from lib.script import Failure
+from lib.syncs import delay_running_syncs
 
 from .cases import GAP_BOUND, SYNC_MS, measure_gaps
 from .cluster import RAFT_PORT, Cluster, Node, wait_for
-from .disks import slow_down
 
 SLOW_SYNC_MS = 700
 WATCH_SECONDS = 20  # several times what a handover takes
@@ -35,7 +35,7 @@ def slow_down_leader(cluster: Cluster, *, sync_ms: int = SLOW_SYNC_MS, every: in
     leader, *followers = cluster.nodes
     if options:
         cluster.restart_all(*options)
-    slow_down(cluster, leader, sync_ms, every)
+    delay_running_syncs(leader, sync_ms, every)
     gaps = measure_gaps(followers, time.monotonic())
     wait_for(leader.expect_decision, GAP_BOUND)
     expect_handovers(cluster, 1)
@@ -48,10 +48,9 @@ def slow_down_leader_in_bursts(cluster: Cluster) -> str:
 
     def run_bursts() -> None:
         for _ in range(BURSTS):
-            tracer = slow_down(cluster, leader, SLOW_SYNC_MS)
+            tracer = delay_running_syncs(leader, SLOW_SYNC_MS)
             time.sleep(BURST_SECONDS)
-            tracer.terminate()
-            tracer.wait()
+            tracer.stop()
             time.sleep(BURST_SECONDS)
 
     with cluster.send_checks(), ThreadPoolExecutor(1) as pool:
@@ -73,7 +72,7 @@ def expect_new_leader(observer: Node, former: Node) -> None:
 def transfer_beside_slow_follower(cluster: Cluster) -> str:
     """The two healthy nodes must pass the leadership back and forth. Each transfer finds equal logs."""
     leader, healthy, slow = cluster.nodes
-    slow_down(cluster, slow, SYNC_MS)
+    delay_running_syncs(slow, SYNC_MS)
 
     def expect_equal_logs() -> None:
         if len({node.read_raft_info("commit_index") for node in cluster.nodes}) > 1:
@@ -86,7 +85,7 @@ def transfer_beside_slow_follower(cluster: Cluster) -> str:
             time.sleep(IDLE_SECONDS)
         leader.call("RAFT", "TRANSFER")
         wait_for(partial(expect_new_leader, healthy, leader))
-        if healthy.read_raft_info("state") != "leader":
+        if not healthy.is_leader():
             raise Failure(f"transfer {number} has gone to {slow.name}, whose disk is slow")
         leader, healthy = healthy, leader
     return f"all {TRANSFERS} transfers have gone to the healthy follower"
@@ -107,7 +106,7 @@ def watch_leader_stay(cluster: Cluster) -> str:
 def slow_down_two_disks(cluster: Cluster) -> str:
     leader, follower, healthy = cluster.nodes
     for node in leader, follower:
-        slow_down(cluster, node, SLOW_SYNC_MS)
+        delay_running_syncs(node, SLOW_SYNC_MS)
     figures = watch_leader_stay(cluster)
     healthy.expect_problem("--decision-timeout", *(f"{node.name} is waiting for its disk" for node in (leader, follower)))
     return figures
@@ -116,7 +115,7 @@ def slow_down_two_disks(cluster: Cluster) -> str:
 def slow_down_leader_without_follower(cluster: Cluster) -> str:
     leader, follower, dead = cluster.nodes
     dead.kill()
-    slow_down(cluster, leader, SLOW_SYNC_MS)
+    delay_running_syncs(leader, SLOW_SYNC_MS)
     figures = watch_leader_stay(cluster)
     follower.expect_problem("--decision-timeout", f"{leader.name} is waiting for its disk", f"{dead.name} does not respond")
     return figures
@@ -129,7 +128,7 @@ def lengthen_round_trips(cluster: Cluster) -> str:
         node.kill()
         cluster.spawn(*node.host.wrapper, sys.executable, "-B", str(Path(__file__).with_name("relay.py")),
                       node.host.ip, str(RAFT_PORT), str(hidden_port), str(ROUND_TRIP_MS))
-        node.options = ["--raft-addr", f"{node.host.ip}:{hidden_port}", "--raft-advertise", node.raft_address]
+        node.options += ["--raft-addr", f"{node.host.ip}:{hidden_port}", "--raft-advertise", node.raft_addr]
     cluster.restart_all()
     watch_leader_stay(cluster)
 

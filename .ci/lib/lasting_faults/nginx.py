@@ -2,13 +2,13 @@
 
 import hashlib
 import itertools
-import subprocess
 import time
 from functools import partial
 
+from lib.gateways.backends import FILES
 from lib.gateways.recipes import GATEWAYS, NGINX_MAIN, documented, replace
-from lib.gateways.servers import FILES
 from lib.script import Failure, run
+from lib.servers import Server
 
 from .cluster import RAFT_PORT, Cluster, Node, wait_for
 from .network import Host
@@ -34,10 +34,8 @@ class Gateway:
         token = documented(r"\| nginx \| `([^`]*SECRET;)`")
         (self.directory / "nginx.conf").write_text(replace(text, r"location = /_stint \{", "location = /_stint {\n" + token) + API)
         (self.directory / "main.conf").write_text(NGINX_MAIN)
-        with (self.directory / "nginx.log").open("w") as log:
-            process = subprocess.Popen([*self.host.wrapper, *GATEWAYS["nginx"].command.split()], cwd=self.directory, stdout=log, stderr=log)
-        cluster.cleanup.callback(process.wait)
-        cluster.cleanup.callback(process.kill)
+        server = Server(cluster.cleanup, self.directory, [*self.host.wrapper, *GATEWAYS["nginx"].command.split()], log="nginx.log")
+        server.spawn().await_ready(lambda: self.host.list_sockets("-l", "sport", ":8080"))
 
     def send(self, key: str, count: int = 1, at_once: int = 1) -> list[str]:
         """Returns the statuses."""
@@ -57,7 +55,7 @@ def serve_checks(cluster: Cluster) -> None:
     (cluster.directory / "rules.yaml").write_text(RULES)
     for node in cluster.nodes:
         node.kill()
-        node.options = ["--http-addr", f"{node.host.ip}:{HTTP_PORT}", "--http-token-file", "token", "--rules", "rules.yaml"]
+        node.options += ["--http-addr", f"{node.host.ip}:{HTTP_PORT}", "--http-token-file", "token", "--rules", "rules.yaml"]
         node.start()
     cluster.elect_first_node()
 

@@ -1,14 +1,12 @@
 """A sidecar in front of a cluster, on a host of its own."""
 
-import subprocess
 import time
-from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 
 from lib.script import Failure
 
-from .cluster import ADMIN_ADDRESS, Cluster, Node, wait_for
+from .cluster import Cluster, Node, wait_for
 from .network import Host
 
 BOUND = 5  # seconds
@@ -19,38 +17,31 @@ SILENCE = "has received nothing"
 LOG_LINE = "a connection to the upstream is silent"
 
 
-class Sidecar(Node):
-    def __init__(self, cluster: Cluster) -> None:
-        super().__init__("sidecar", Host("sidecar", "10.0.0.100", cluster.bridge, cluster.cleanup), cluster.nodes[0].binary, cluster.directory)
-        self.upstream = ",".join(f"{node.host.ip}:{CLIENT_PORT}" for node in cluster.nodes)
-        self.log_path = self.directory / "sidecar.log"
-        cluster.cleanup.callback(self.kill)
+def start_sidecar(cluster: Cluster) -> Node:
+    host = Host("sidecar", "10.0.0.100", cluster.bridge, cluster.cleanup)
+    upstream = ",".join(f"{node.host.ip}:{CLIENT_PORT}" for node in cluster.nodes)
+    return Node(cluster.cleanup, cluster.directory, "sidecar", host, cluster.nodes[0].binary, "--upstream", upstream).start()
 
-    def start(self, wrapper: Sequence[str] = ()) -> None:
-        with self.log_path.open("a") as log:
-            self.process = subprocess.Popen(
-                [*self.host.wrapper, *wrapper, self.binary, "--upstream", self.upstream, "--addr", f"unix:{self.socket_path}", "--admin-addr", ADMIN_ADDRESS],
-                cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
-    def list_upstream_ports(self) -> set[str]:
-        """Returns the local ports of the connections to the upstream."""
-        sockets = [line.split() for line in self.host.list_sockets("state", "established", "dport", f":{CLIENT_PORT}")]
-        return {local.partition(":")[2] for *_, local, _peer in sockets}
+def list_upstream_ports(sidecar: Node) -> set[str]:
+    """Returns the local ports of the connections to the upstream."""
+    sockets = [line.split() for line in sidecar.host.list_sockets("state", "established", "dport", f":{CLIENT_PORT}")]
+    return {local.partition(":")[2] for *_, local, _peer in sockets}
 
 
 def serve_sidecars(cluster: Cluster) -> None:
     for node in cluster.nodes:
         node.kill()
-        node.options = ["--addr", f"{node.host.ip}:{CLIENT_PORT}", "--protected-mode", "no"]
+        node.options += ["--addr", f"{node.host.ip}:{CLIENT_PORT}", "--protected-mode", "no"]
         node.start()
     cluster.elect_first_node()
 
 
-def open_check_connection(sidecar: Sidecar) -> str:
+def open_check_connection(sidecar: Node) -> str:
     """Sends the sidecar's first check, and returns the local port of the connection that carries it."""
-    before = sidecar.list_upstream_ports()
+    before = list_upstream_ports(sidecar)
     sidecar.expect_decision()
-    opened = sidecar.list_upstream_ports() - before
+    opened = list_upstream_ports(sidecar) - before
     if not opened:
         raise Failure("the first check has opened no connection")
     # A slow check also opens a connection for probes, which has sent only HELLO.
@@ -61,8 +52,7 @@ def open_check_connection(sidecar: Sidecar) -> str:
 def drop_check_connection(cluster: Cluster) -> str:
     """The connection that carries the checks goes silent, while those for polls and probes work."""
     serve_sidecars(cluster)
-    sidecar = Sidecar(cluster)
-    sidecar.start()
+    sidecar = start_sidecar(cluster)
     wait_for(sidecar.expect_ready)
     port = open_check_connection(sidecar)
     cluster.bridge.drop_packets(f"ip saddr {sidecar.host.ip} tcp sport {port}")
@@ -91,7 +81,7 @@ def drop_check_connection(cluster: Cluster) -> str:
         raise Failure(f"the first decision took {decided:.1f} s, want at most {BOUND} s")
     sidecar.expect_unready(SILENCE)
     sidecar.expect_problem(SILENCE)
-    lines = sidecar.log_path.read_text().count(LOG_LINE)
+    lines = sidecar.read_log().count(LOG_LINE)
     if lines != 1:
         raise Failure(f"the log has {lines} lines with {LOG_LINE!r}, want 1")
     return f"unready after {unready.result():.1f} s; the first decision after {decided:.1f} s, and all {len(checks) - first} checks from then on are decided"

@@ -4,10 +4,11 @@ import time
 from functools import partial
 
 from lib.script import Failure
+from lib.syncs import delay_running_syncs
 
-from .cases import MB, expect_received, write_values
+from .cases import start_snapshot
 from .cluster import Cluster, Node, wait_for
-from .disks import move_to_own_disk, slow_down
+from .disks import move_to_own_disk
 from .handovers import SLOW_SYNC_MS, expect_handovers
 
 # The bounds, in seconds.
@@ -16,6 +17,7 @@ DIAGNOSIS_BOUND = 10
 REPORT_BOUND = 1
 EXIT_BOUND = 35  # a write may hang for 20 s, and the shutdown for 10 s
 
+SNAPSHOT_MBIT = 20  # a snapshot then takes about 13 s
 DISK = "waiting for its disk"
 SNAPSHOT = "installing a snapshot"
 WRONG_DIAGNOSES = "cannot reach", "does not respond", "NOT ALIVE", "may not be alive", "unreachable", "--raft-advertise", "firewall"
@@ -48,22 +50,9 @@ def watch_diagnosis(cluster: Cluster, waiting: Node, wait: str, seconds: int) ->
     return f"every node names the wait after {named:.1f} s, and for the next {seconds} s"
 
 
-def start_slow_snapshot(cluster: Cluster) -> None:
-    """The last node returns, and needs about 13 s to receive a snapshot."""
-    leader, other, follower = cluster.nodes
-    follower.kill()
-    write_values(leader, 30 * MB)  # more than the log keeps after a snapshot
-    for node in leader, other:
-        node.call("RAFT", "SNAPSHOT")
-    follower.host.limit_bandwidth(20)
-    received = follower.host.count_received_bytes()
-    follower.start()
-    wait_for(partial(expect_received, follower, received + 2 * MB))
-
-
 def install_slow_snapshot(cluster: Cluster) -> str:
     follower = cluster.nodes[-1]
-    start_slow_snapshot(cluster)
+    start_snapshot(cluster, SNAPSHOT_MBIT)
     figures = watch_diagnosis(cluster, follower, SNAPSHOT, 6)
     wait_for(follower.expect_ready)
     return figures
@@ -72,7 +61,7 @@ def install_slow_snapshot(cluster: Cluster) -> str:
 def hang_during_snapshot(cluster: Cluster) -> str:
     follower = cluster.nodes[-1]
     freeze = move_to_own_disk(cluster, follower)
-    start_slow_snapshot(cluster)
+    start_snapshot(cluster, SNAPSHOT_MBIT)
     freeze()
     logged = wait_for(partial(follower.expect_logged, "the disk hangs during a snapshot"), DIAGNOSIS_BOUND)
     return f"logged after {logged:.1f} s; {watch_diagnosis(cluster, follower, DISK, 6)}"
@@ -102,7 +91,7 @@ def hang_follower(cluster: Cluster) -> str:
 def slow_down_one_disk(cluster: Cluster, *, index: int) -> str:
     """Each sync takes three election timeouts."""
     with cluster.send_checks():
-        slow_down(cluster, cluster.nodes[index], 3000)
+        delay_running_syncs(cluster.nodes[index], 3000)
         return watch_diagnosis(cluster, cluster.nodes[index], DISK, 30)
 
 
@@ -117,7 +106,7 @@ def slow_down_all_disks(cluster: Cluster) -> str:
     seconds = 40
     with cluster.send_checks():
         for node in cluster.nodes:
-            slow_down(cluster, node, SLOW_SYNC_MS)
+            delay_running_syncs(node, SLOW_SYNC_MS)
         named = wait_for(expect_disks_named, DIAGNOSIS_BOUND)
         end = time.monotonic() + seconds
         while time.monotonic() < end:

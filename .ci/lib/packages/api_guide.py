@@ -11,7 +11,6 @@ import re
 import shlex
 import subprocess
 from collections import Counter
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from itertools import pairwise
@@ -20,7 +19,8 @@ from urllib.request import Request, urlopen
 
 from lib.output import matches
 from lib.ports import free_port
-from lib.script import DEADLINE, ROOT, STINT, Failure, attempts, run
+from lib.script import DEADLINE, ROOT, STINT, Failure, attempts, run, wait_until
+from lib.servers import Server, Stint, elect, start_cluster
 
 from .install import Workspace
 from .pages import Block, read_blocks
@@ -74,6 +74,14 @@ def build_program(scene: Scene, commands: str) -> str:
     return "./api"
 
 
+def apply_policies(server: Stint) -> None:
+    """Repeats stint apply policies.yaml, because a new cluster may have no leader yet."""
+    for _ in attempts("the policies to be in force"):
+        with contextlib.suppress(Failure):
+            server.run_cli("apply", "policies.yaml")
+            return
+
+
 class Reader:
     """The page's files in one language, and the processes that run them."""
 
@@ -92,20 +100,16 @@ class Reader:
     def next_block(self, block: Block) -> Block:
         return self.blocks[self.blocks.index(block) + 1]
 
-    def run_stint(self, port: int, command: str, *args: str) -> str:
-        return run(self.scene.directory, STINT, command, "--addr", f"127.0.0.1:{port}", *args)
-
     def await_remaining(self, port: int, policy: str, key: str, want: int) -> None:
         """Python and Node release leases and send refunds after the response."""
-        next(True for _ in attempts(f"{want} to remain of {policy}:{key}") if self.scene.read_remaining(port, policy, key) == want)
+        wait_until(f"{want} to remain of {policy}:{key}", lambda: self.scene.read_remaining(port, policy, key) == want)
 
-    def start_server(self) -> subprocess.Popen[bytes]:
+    def start_server(self) -> Stint:
         name, *options = shlex.split(self.blocks[0].code)
         expect("the page's first command", name, "stint")
-        port = self.ports["6390"]
-        return self.scene.serve(port, STINT, *options, "--addr", f"127.0.0.1:{port}", "--log-level", "warn", *STILL_CLOCK)
+        return Stint(self.scene, self.scene.directory, *options, "--log-level", "warn", *STILL_CLOCK, address=self.ports["6390"]).start()
 
-    def start_program(self, *variables: str) -> subprocess.Popen[bytes]:
+    def start_program(self, *variables: str) -> Server:
         return self.scene.serve(self.ports["8000"], "env", *variables, *shlex.split(build_program(self.scene, self.next_block(self.program).code)))
 
     def run_shell(self, commands: str) -> subprocess.CompletedProcess[str]:
@@ -128,8 +132,11 @@ class Reader:
         with contextlib.closing(self.send_request(key, method, path)) as connection:
             return connection.getresponse().status
 
+    def await_status(self, key: str, want: int) -> None:
+        wait_until(f"{key} to get {want}", lambda: self.fetch_status(key) == want)
 
-def follow_commands(reader: Reader) -> subprocess.Popen[bytes]:
+
+def follow_commands(reader: Reader) -> Server:
     """Returns the program, which is still running."""
     port = reader.ports["6390"]
     apply, *commands = (block for block, output in pairwise(reader.blocks) if (block.language, output.language) == ("sh", "text"))
@@ -160,43 +167,33 @@ def run_tests(reader: Reader) -> None:
             raise Failure(f"with a limit of {limit}, {command} exits with {done.returncode}:\n{done.stdout}")
 
 
-def edit_limit(reader: Reader) -> None:
+def edit_limit(reader: Reader, server: Stint) -> None:
     """alice has sent one request since she was unblocked."""
     policies = reader.scene.directory / "policies.yaml"
     original = policies.read_text()
     policies.write_text(replace_once(f"limit: {USER_LIMIT},", "limit: 3,", original))
-    reader.run_stint(reader.ports["6390"], "apply", "policies.yaml")
+    server.run_cli("apply", "policies.yaml")
     expect("alice's statuses after an edit", [reader.fetch_status("key-1") for _ in range(3)], [200, 200, 429])
     policies.write_text(original)
 
 
-def crash_server(reader: Reader, server: subprocess.Popen[bytes]) -> None:
+def crash_server(reader: Reader, server: Stint) -> None:
     """alice and bob have spent their limits."""
     server.kill()
-    server.wait()
     statuses = [reader.fetch_status("key-1"), reader.fetch_status("key-2")]
     expect("the statuses in an outage", statuses, [200, 200])
-    reader.start_server()
+    server.start()
     for key in "key-1", "key-2":
-        next(True for _ in attempts(f"{key} to be denied again") if reader.fetch_status(key) == 429)
+        reader.await_status(key, 429)
 
 
-def start_cluster(reader: Reader) -> Callable[[], None]:
-    """Returns a function that kills the leader, which is the first node in the program's list."""
-    ports = [reader.ports[documented] for documented in ("6391", "6392", "6393")]
-    raft = [f"127.0.0.1:{free_port()}" for _ in ports]
-    nodes = [
-        reader.scene.serve(port, STINT, "--addr", f"127.0.0.1:{port}", "--node-id", f"n{i}", "--dir", f"n{i}", "--raft-addr", raft[i],
-                           "--join", ",".join(raft), "--bootstrap-expect", "3", "--log-level", "warn", *STILL_CLOCK)
-        for i, port in enumerate(ports)
-    ]
-    for _ in attempts("the first node to lead, with the policies in force"):
-        with contextlib.suppress(Failure):
-            reader.run_stint(ports[0], "apply", "policies.yaml")
-            if "n0" in reader.run_stint(ports[0], "call", "RAFT", "LEADER"):
-                break
-            reader.run_stint(ports[0], "call", "RAFT", "TRANSFER", "n0")
-    return nodes[0].kill
+def start_nodes(reader: Reader) -> Stint:
+    """Returns the leader, which is the first node in the program's list."""
+    scene = reader.scene
+    nodes = start_cluster([Stint(scene, scene.directory, "--log-level", "warn", *STILL_CLOCK, name=f"n{i}", address=reader.ports[f"639{i}"]) for i in (1, 2, 3)])
+    apply_policies(nodes[0])
+    elect(nodes[0], nodes)
+    return nodes[0]
 
 
 def start_cluster_program(reader: Reader) -> None:
@@ -211,7 +208,7 @@ def start_cluster_program(reader: Reader) -> None:
 
 
 def crash_leader(reader: Reader) -> None:
-    kill_leader = start_cluster(reader)
+    leader = start_nodes(reader)
     start_cluster_program(reader)
     survivor = reader.ports["6392"]
     expect("the status of a failed export", reader.fetch_status("key-2", "POST", "/export?fail=1"), 500)
@@ -224,7 +221,7 @@ def crash_leader(reader: Reader) -> None:
 
     def send_as_alice(number: int) -> int:
         if number == USER_LIMIT // 2:
-            kill_leader()
+            leader.kill()
         return reader.fetch_status("key-1")
 
     with ThreadPoolExecutor(CALLERS) as pool:
@@ -243,8 +240,7 @@ def check(name: str, workspace: Workspace, scene: Scene) -> None:
     program = follow_commands(reader)
     if name != "Go":
         run_tests(reader)
-    edit_limit(reader)
+    edit_limit(reader, server)
     crash_server(reader, server)
     program.kill()
-    program.wait()
     crash_leader(reader)

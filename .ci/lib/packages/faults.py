@@ -1,13 +1,12 @@
 """Kills and freezes the nodes of a cluster under load from all clients, which have their default settings."""
 
 import contextlib
-import signal
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from lib.failover import PASSWORD, Node, Trial
-from lib.script import Command, Failure, attempts
+from lib.script import Command, Failure, attempts, wait_until
+from lib.servers import PASSWORD, Stint, elect, frozen, killed, start_cluster
 
 from .install import Workspace
 from .scene import PROGRAMS, Scene
@@ -22,25 +21,7 @@ class Tally(NamedTuple):
     errors: int
 
 
-class Cluster:
-    """Starts nodes, which end with the scene."""
-
-    def __init__(self, scene: Scene, nodes: Sequence[Node]) -> None:
-        self.scene, self.nodes = scene, nodes
-        for node in nodes:
-            node.start(nodes, scene.directory, scene.log)
-
-    def must(self, *words: str) -> list[str]:
-        return next(reply for _ in attempts(" ".join(words)) if (reply := self.nodes[0].call(*words)))
-
-    def elect(self, leader: Node) -> None:
-        Trial([], self.nodes, self.scene.directory, self.scene.log).elect(leader)
-
-    def respawn(self, node: Node) -> None:
-        node.respawn([n.raft for n in self.nodes], self.scene.directory / node.name, self.scene.log)
-
-
-class Load(Cluster):
+class Load:
     """Three nodes, and a program for each client.
 
     A program takes a key, a number of workers and the URLs. For each line that it reads it prints its Tally;
@@ -48,11 +29,11 @@ class Load(Cluster):
     """
 
     def __init__(self, workspace: Workspace, scene: Scene) -> None:
-        super().__init__(scene, [Node(f"n{i}", scene) for i in (1, 2, 3)])
-        self.must("POLICY", "SET", "load", "sliding-log", "1000000", "1d")
+        self.nodes = start_cluster([Stint(scene, scene.directory, name=f"n{i}", password=PASSWORD) for i in (1, 2, 3)])
+        self.nodes[0].await_reply("POLICY", "SET", "load", "sliding-log", "1000000", "1d")
         python: Command = [workspace.bin / "python", PROGRAMS / "load.py"]
         commands: dict[str, Command] = {"Limiter": python, "AsyncLimiter": python, "Node": ["node", scene.copy(PROGRAMS / "load.mjs")]}
-        urls = [f"redis://:{PASSWORD}@127.0.0.1:{node.direct}" for node in self.nodes]
+        urls = [f"redis://:{PASSWORD}@{node.addr}" for node in self.nodes]
         self.clients = {name: scene.converse([*command, name, str(WORKERS), *urls]) for name, command in commands.items()}
 
     def tally(self, name: str, request: str = "tally") -> Tally:
@@ -63,40 +44,26 @@ class Load(Cluster):
 
     def progress(self) -> None:
         """Waits until each client has had replies to calls that it makes from now on."""
-        for name, before in {name: self.tally(name) for name in self.clients}.items():
-            next(True for _ in attempts(f"decisions for {name}") if self.tally(name).allowed > before.allowed + 4 * WORKERS)
+        before = {name: self.tally(name).allowed for name in self.clients}
+        wait_until("decisions for each client", lambda: all(self.tally(name).allowed > before[name] + 4 * WORKERS for name in self.clients))
 
     def audit(self) -> str:
         tallies = {name: self.tally(name, "stop") for name in self.clients}
         for name, tally in tallies.items():
-            _, limit, remaining, *_ = self.must("LIMIT", "load", name, "0", "PEEK")
+            _, limit, remaining, *_ = self.nodes[0].await_reply("LIMIT", "load", name, "0", "PEEK")
             if (counted := int(limit) - int(remaining)) != tally.allowed:
                 raise Failure(f"{name} was allowed {tally.allowed} calls, but the server has counted {counted}")
         return f"{sum(t.allowed for t in tallies.values())} calls, {sum(t.repeats for t in tallies.values())} repeats, 0 errors"
 
 
 @contextlib.contextmanager
-def killed(cluster: Cluster, node: Node) -> Iterator[None]:
-    node.process.kill()
-    yield
-    cluster.respawn(node)
-
-
-@contextlib.contextmanager
-def frozen(cluster: Cluster, node: Node) -> Iterator[None]:
-    node.process.send_signal(signal.SIGSTOP)
-    yield
-    node.process.send_signal(signal.SIGCONT)
-
-
-@contextlib.contextmanager
-def outlasting_receipts(load: Load, node: Node) -> Iterator[None]:
-    with frozen(load, node):
+def outlasting_receipts(node: Stint) -> Iterator[None]:
+    with frozen(node):
         yield
         time.sleep(RECEIPT_TTL + 1)
 
 
-def survive(fault: Callable[[Load, Node], contextlib.AbstractContextManager[None]], leader: bool, workspace: Workspace, scene: Scene) -> str:
+def survive(fault: Callable[[Stint], contextlib.AbstractContextManager[None]], leader: bool, workspace: Workspace, scene: Scene) -> str:
     """The fault hits each node in turn, as the leader or as a follower, so each client loses the node that it is connected to.
 
     Kills go on until a reply was lost after its commit, since only such a call could be counted twice. A frozen node
@@ -105,11 +72,11 @@ def survive(fault: Callable[[Load, Node], contextlib.AbstractContextManager[None
     load = Load(workspace, scene)
     for turn, _ in enumerate(attempts("a call to be repeated")):
         node = load.nodes[turn % 3]
-        load.elect(node if leader else load.nodes[(turn + 2) % 3])
+        elect(node if leader else load.nodes[(turn + 2) % 3], load.nodes)
         load.progress()
-        with fault(load, node):
+        with fault(node):
             load.progress()
         if turn >= 2 and (fault is not killed or any(load.tally(name).repeats for name in load.clients)):
             break
-    load.elect(node)  # by now it has read whatever was sent to it
+    elect(node, load.nodes)  # by now it has read whatever was sent to it
     return load.audit()

@@ -1,7 +1,7 @@
 """Runs the gRPC interceptor of docs/reference/go.md in a real gRPC server."""
 
-from lib.ports import free_port
-from lib.script import ROOT, STINT, run
+from lib.script import ROOT, run
+from lib.servers import Stint
 from lib.sources import documented
 
 from .install import Workspace
@@ -15,12 +15,10 @@ def check(workspace: Workspace, scene: Scene) -> None:
     source.write_text(documented(PROGRAMS / "grpc/main.go", code))
     run(ROOT, "go", "build", "-ldflags=-s -w", "-o", scene.directory / "main", source)
 
-    port = free_port()
-    stint = scene.serve(port, STINT, "--addr", f"127.0.0.1:{port}", "--log-level", "warn")
-    scene.call(port, "POLICY", "SET", "api", "sliding-log", "2", "1d", "FAIL", "closed")
-    program = scene.converse(["./main", f"127.0.0.1:{port}"])
+    stint = Stint(scene, scene.directory, "--log-level", "warn").start()
+    stint.call("POLICY", "SET", "api", "sliding-log", "2", "1d", "FAIL", "closed")
+    program = scene.converse(["./main", stint.addr])
     codes = [program.ask(user).strip() for user in ("alice", "alice", "alice", "bob")]
     expect("the codes", codes, ["OK", "OK", "ResourceExhausted", "OK"])
     stint.kill()
-    stint.wait()
     expect("the code in an outage", program.ask("bob").strip(), "Unavailable")

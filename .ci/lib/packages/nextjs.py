@@ -7,12 +7,12 @@ import os
 import re
 import signal
 import socket
-import subprocess
 import time
 from http.client import HTTPConnection, HTTPResponse, IncompleteRead, parse_headers
 
 from lib.ports import free_port
-from lib.script import DEADLINE, STINT, Failure, attempts, run
+from lib.script import DEADLINE, Failure, attempts, run, wait_until
+from lib.servers import Server, Stint
 
 from .install import NPM_FLAGS, Workspace
 from .pages import read_blocks
@@ -48,7 +48,8 @@ class Application:
     def __init__(self, scene: Scene) -> None:
         self.scene = scene
         self.port = free_port()
-        self.stint_port = free_port()
+        self.stint = Stint(scene, scene.directory, "--dir", "data", "--event-loops", "2", "--log-level", "warn",
+                           "--enable-debug-command", "--debug-clock", str(START_NS))
         self.provider = scene.enter_context(socket.create_server(("127.0.0.1", 0)))
         self.provider.settimeout(DEADLINE)
         self.env = "env", "NEXT_TELEMETRY_DISABLED=1", "OPENAI_API_KEY=none", f"OPENAI_BASE_URL=http://127.0.0.1:{self.provider.getsockname()[1]}"
@@ -56,35 +57,27 @@ class Application:
         self.now_ns = START_NS
         for block in read_blocks(PAGE):
             if block.file:
-                self.write_file(block.file, block.code.replace(":6390", f":{self.stint_port}"))
+                self.write_file(block.file, block.code.replace(":6390", f":{self.stint.port}"))
 
     def write_file(self, name: str, text: str) -> None:
         file = self.scene.directory / name
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
 
-    def start_host(self, command: list[str]) -> subprocess.Popen[bytes]:
+    def start_host(self, command: list[str]) -> Server:
         path = f"PATH={self.scene.directory}/node_modules/.bin:{os.environ['PATH']}"
         return self.scene.serve(self.port, *self.env, path, "HOSTNAME=127.0.0.1", f"PORT={self.port}", *command)
 
     def start_stint(self) -> None:
-        self.stint = self.scene.serve(self.stint_port, STINT, "--addr", f"127.0.0.1:{self.stint_port}", "--dir", "data", "--event-loops", "2",
-                                      "--log-level", "warn", "--enable-debug-command", "--debug-clock", str(self.now_ns))
-        self.run_stint("apply", "policies.yaml")
-
-    def stop_stint(self) -> None:
-        self.stint.terminate()
-        self.stint.wait(DEADLINE)
+        self.stint.start()
+        self.stint.run_cli("apply", "policies.yaml")
 
     def expire_receipts(self) -> None:
         self.now_ns += PAST_TTL_NS
-        self.scene.call(self.stint_port, "DEBUG", "CLOCK", str(self.now_ns))
+        self.stint.call("DEBUG", "CLOCK", str(self.now_ns))
 
     def count_in_log(self, pattern: str) -> int:
         return len(re.findall(pattern, (self.scene.directory / "log").read_text()))
-
-    def run_stint(self, *words: str) -> str:
-        return run(self.scene.directory, STINT, *words, "--addr", f"127.0.0.1:{self.stint_port}")
 
     def post(self, tokens: int = PROMPT_TOKENS) -> HTTPConnection:
         caller = HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE)
@@ -93,7 +86,7 @@ class Application:
         return caller
 
     def export_usage(self) -> dict[str, str]:
-        (row,) = csv.DictReader(self.run_stint("usage", "budget", "--csv").splitlines())
+        (row,) = csv.DictReader(self.stint.run_cli("usage", "budget", "--csv").splitlines())
         return row
 
     def expect_bill(self, what: str, tokens: int) -> None:
@@ -192,21 +185,19 @@ def check_late_error(app: Application) -> None:
 def check_denials(app: Application) -> None:
     response = app.post(6000).getresponse()  # its estimate is the whole budget
     expect("a spent budget", (response.status, "Retry-After" in response.headers), (429, True))
-    app.scene.call(app.stint_port, "OVERRIDE", "SET", "requests", "acme", "BLOCK")
+    app.stint.call("OVERRIDE", "SET", "requests", "acme", "BLOCK")
     expect("a denied check", app.post().getresponse().status, 429)
-    app.scene.call(app.stint_port, "OVERRIDE", "DEL", "requests", "acme", "BLOCK")
+    app.stint.call("OVERRIDE", "DEL", "requests", "acme", "BLOCK")
     app.expect_bill("denials", 0)
 
 
 def check_outage(app: Application) -> None:
     completion = Completion(app)
     response = completion.stream_chunks(1)
-    app.stop_stint()
+    app.stint.stop()
     completion.finish()
     expect("the end of a stream in an outage", response.read(), b"")
-    for _ in attempts("the host to queue the cost"):
-        if app.count_in_log(QUEUED):
-            break
+    wait_until("the host to queue the cost", lambda: app.count_in_log(QUEUED))
     expect("an outage", app.post().getresponse().status, 503)
     app.start_stint()
     app.expect_bill("an outage", PROVIDER_TOKENS)
@@ -226,16 +217,15 @@ def relay_chunks(completion: Completion, response: HTTPResponse, seconds: float)
     return read_at
 
 
-def check_kill_in_stream(app: Application, host: subprocess.Popen[bytes], stop: signal.Signals) -> str:
+def check_kill_in_stream(app: Application, host: Server, stop: signal.Signals) -> str:
     """After SIGTERM, Next.js goes on streaming until SIGKILL, and Hono ends at once."""
     completion = Completion(app)
     response = completion.stream_chunks(1)
     read_at = [time.monotonic(), *relay_chunks(completion, response, STREAM_TIME)]
-    expect(f"the host's exit code before {stop.name}", host.poll(), None)
+    expect(f"the host's exit code before {stop.name}", host.process.poll(), None)
     host.send_signal(stop)
     read_at += relay_chunks(completion, response, GRACE)
     host.kill()
-    host.wait(DEADLINE)
 
     app.expire_receipts()
     billed = int(app.export_usage()["used"]) - app.billed

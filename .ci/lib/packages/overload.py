@@ -6,8 +6,8 @@ import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import NamedTuple
 
-from lib.failover import PASSWORD
 from lib.script import Failure
+from lib.servers import PASSWORD
 
 from .bottleneck import Bottleneck
 from .install import Workspace

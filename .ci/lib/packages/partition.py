@@ -6,9 +6,9 @@ first connection, the kernel delivers them once more when the path is back, and 
 
 import time
 
-from lib.failover import PASSWORD
 from lib.namespaces import Namespace
-from lib.script import STINT, Failure, attempts, run
+from lib.script import STINT, Command, Failure, attempts, run, wait_until
+from lib.servers import PASSWORD, Server
 
 from .install import Workspace
 from .pressure_app import QUOTA, SET_POLICY, App
@@ -26,8 +26,8 @@ class Host(Namespace):
         self.scene = scene
 
     def start_stint(self, ip: str, *options: str) -> None:
-        self.scene.converse([*self.wrapper, STINT, "--addr", f"{ip}:{PORT}", "--requirepass-file", "password", "--log-level", "warn", *options])
-        next(True for _ in attempts("stint to listen") if self.list_sockets("-l", "sport", f":{PORT}"))
+        command: Command = [*self.wrapper, STINT, "--addr", f"{ip}:{PORT}", "--requirepass-file", "password", "--log-level", "warn", *options]
+        Server(self.scene, self.scene.directory, command).spawn().await_ready(lambda: self.list_sockets("-l", "sport", f":{PORT}"))
 
     def call_stint(self, *words: str) -> str:
         return run(self.scene.directory, *self.wrapper, STINT, "call", "--addr", f"127.0.0.1:{PORT}", "--password-file", "password", *words)
@@ -101,7 +101,7 @@ def check(workspace: Workspace, scene: Scene) -> str:
         if tally.allowed != CALLS or tally.longest < SHORTEST_FAILOVER:
             raise Failure(f"{name} has {tally}, want all calls allowed after a failover")
     first.pass_packets()
-    next(True for _ in attempts("the end of all retransmissions") if not first.count_unacknowledged())
+    wait_until("the end of all retransmissions", lambda: not first.count_unacknowledged())
 
     counts = {name: count_units(server, name) for name in apps}
     if set(counts.values()) != {CALLS}:

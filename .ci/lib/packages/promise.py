@@ -16,13 +16,13 @@ from functools import partial
 from http.client import HTTPException
 
 from lib.ports import free_port
-from lib.script import DEADLINE, Failure, attempts
+from lib.script import DEADLINE, Failure, wait_until
 
 from .api_guide import EXPORT_LIMIT, PAGE, USER_LIMIT, replace_once
 from .install import Workspace
 from .pages import read_blocks
 from .promise_apps import ALL, GUIDE, STARTED_ANYWAY, App, Program, Target
-from .promise_faults import FAULTS, Deployment, Server, deploy_sidecar
+from .promise_faults import FAULTS, Deployment, deploy_sidecar, prepare_server
 from .promise_load import (
     LOADS,
     PAUSE,
@@ -98,7 +98,7 @@ class Cell:
     def start_export(self, export: str) -> None:
         self.exports[export] = Export(self.app.port, f"{self.name}-{export}")
         self.program.scene.callback(self.exports[export].connection.close)
-        next(True for _ in attempts("an export to take its slot") if self.count_slots(export))
+        wait_until("an export to take its slot", lambda: self.count_slots(export))
 
     def end_export(self) -> None:
         began = time.monotonic()
@@ -117,7 +117,7 @@ class Cell:
         slots = {export: self.count_slots(export) for export in self.exports}
         expect("the slots of the exports", slots, {"running": 1, "ended": 0})
         expect("the status of the export that ran on", self.exports["running"].finish(), 200)
-        next(True for _ in attempts("the last slot to be free") if not self.count_slots("running"))
+        wait_until("the last slot to be free", lambda: not self.count_slots("running"))
 
     def replace_process(self) -> str:
         """A new process may pause once in require, and once more like any other process."""
@@ -169,7 +169,7 @@ def start_cells(fault: str, names: Sequence[str], workspace: Workspace, scene: S
     policies = replace_once(f"limit: {USER_LIMIT}, period: 1m", "limit: 1, period: 1d", read_guide_policies())
     policies += "  api:\n    token-bucket: {capacity: 1, rate: 1/d}\n"
     deployment = FAULTS[fault](scene, policies)
-    deployment.server.await_decisions()
+    deployment.await_decisions()
     programs = write_programs(names, workspace, scene, Target(deployment.addresses))
     cells = [Cell(program, load, deployment) for program in programs for load in LOADS]
     run_step(cells, Cell.await_app)
@@ -194,7 +194,7 @@ def export_through_fault(deployment: Deployment, cells: Sequence[Cell]) -> None:
             sleep_until(repair)
         for step in steps:
             step.result()
-    deployment.server.await_decisions()
+    deployment.await_decisions()
     run_step(cells, Cell.expect_limits)
     sleep_until(first_expiry + 1)
     run_step(cells, Cell.expect_slots)
@@ -203,7 +203,7 @@ def export_through_fault(deployment: Deployment, cells: Sequence[Cell]) -> None:
 def replace_during_fault(deployment: Deployment, cells: Sequence[Cell]) -> None:
     with deployment.fault():
         run_step(cells, Cell.replace_process)
-    deployment.server.await_decisions()
+    deployment.await_decisions()
     run_step(cells, Cell.expect_limits)
 
 
@@ -222,7 +222,7 @@ def check_quickly(workspace: Workspace, scene: Scene) -> str:
 
 def expect_no_start(program: Program, cause: str) -> None:
     app = App(program)
-    next(True for _ in attempts(f"{program.name} to exit because of {cause!r}") if app.processes[app.port].poll() is not None)
+    wait_until(f"{program.name} to exit because of {cause!r}", lambda: app.processes[app.port].process.poll() is not None)
     log = app.log.read_text()
     if cause not in log or STARTED_ANYWAY in log:
         raise Failure(f"{program.name} exits, but not because of {cause!r}:\n{log[-2000:]}")
@@ -230,8 +230,8 @@ def expect_no_start(program: Program, cause: str) -> None:
 
 def check_mistakes(workspace: Workspace, scene: Scene) -> None:
     """The examples catch an outage around require, and must catch nothing else."""
-    without_policies = Target([Server(scene).address])
-    wrong_password = Target([Server(scene, "--requirepass", "right").address], "wrong")
+    without_policies = Target([prepare_server(scene).start().addr])
+    wrong_password = Target([prepare_server(scene, "--requirepass", "right").start().addr], "wrong")
     for cause, target in ("unknown policy", without_policies), ("WRONGPASS", wrong_password):
         for program in write_programs(ALL, workspace, scene, target):
             expect_no_start(program, cause)

@@ -11,14 +11,14 @@ import contextlib
 import json
 import os
 import re
-import subprocess
 import time
 from collections.abc import Callable, Sequence
 from http.client import HTTPConnection, HTTPException
 from typing import NamedTuple
 
-from lib.ports import free_port
-from lib.script import DEADLINE, attempts
+from lib.ports import free_port, is_listening
+from lib.script import DEADLINE, attempts, wait_until
+from lib.servers import Server
 
 from .api_guide import (
     LANGUAGES,
@@ -32,7 +32,7 @@ from .burst import create_django_project
 from .install import Workspace
 from .pages import read_blocks
 from .readme import JAVASCRIPT, PYTHON, code
-from .scene import PROGRAMS, Scene, expect, is_listening
+from .scene import PROGRAMS, Scene, expect
 
 GUIDE = tuple(LANGUAGES)
 ALL = *GUIDE, "FastAPI", "Flask", "Django", "Express", "Fastify"
@@ -126,14 +126,16 @@ class App:
         self.program = program
         self.port = free_port()  # of the first process
         self.log = program.scene.directory / f"log-{self.port}"
-        self.log.touch()
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}  # by port
+        self.processes: dict[int, Server] = {}  # by port
         self.retired: list[int] = []  # process IDs
         self.spawn_process(self.port)
 
     def spawn_process(self, port: int) -> None:
-        environment = f"PORT={port}", "PYTHONDONTWRITEBYTECODE="  # compiling the frameworks takes most of a start
-        self.processes[port] = self.program.scene.spawn("env", *environment, "sh", "-c", f"exec {self.program.command} >>{self.log.name} 2>&1")
+        scene = self.program.scene
+        environment = os.environ | {"PORT": str(port), "PYTHONDONTWRITEBYTECODE": ""}  # compiling the frameworks takes most of a start
+        server = Server(scene, scene.directory, ["sh", "-c", f"exec {self.program.command}"], log=self.log, env=environment)
+        scene.callback(server.stop)
+        self.processes[port] = server.spawn()
 
     def list_workers(self) -> list[int]:
         """Returns all workers that have ever started."""
@@ -174,9 +176,9 @@ class App:
                     with connection.getresponse() as response:
                         pid = int(response.headers["X-Worker"])
         self.retired.append(pid)
-        next(True for _ in attempts("a worker to retire") if not is_running(pid))
+        wait_until("a worker to retire", lambda: not is_running(pid))
 
     def expect_processes(self) -> None:
         """Fails if a process has exited unasked."""
-        expect("the exit codes of the application", [process.returncode for process in self.processes.values() if process.poll() is not None], [])
+        expect("the exit codes of the application", [code for server in self.processes.values() if (code := server.process.poll()) is not None], [])
         expect("the workers that have exited", [pid for pid in self.list_workers() if not is_running(pid)], self.retired)

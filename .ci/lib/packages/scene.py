@@ -1,14 +1,13 @@
 """The directory, the log and the processes of one check."""
 
 import contextlib
-import socket
-import subprocess
 import tempfile
 from pathlib import Path
 
-from lib.failover import Trial
+from lib.dialog import Dialog
 from lib.ports import free_port
-from lib.script import DEADLINE, ROOT, STINT, Command, Failure, attempts, run
+from lib.script import ROOT, STINT, Command, Failure, run
+from lib.servers import Server, Stint, start_redis
 
 PROGRAMS = ROOT / ".ci/clients/packages"
 
@@ -21,29 +20,20 @@ class Scene(contextlib.ExitStack):
         self.directory = Path(tempfile.mkdtemp(dir=parent))
         self.log = self.enter_context((self.directory / "log").open("a"))
 
-    def spawn(self, *command: str | Path) -> subprocess.Popen[bytes]:
-        process = subprocess.Popen(command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log)
-        self.callback(stop, process)
-        return process
-
-    def serve(self, port: int, *command: str | Path) -> subprocess.Popen[bytes]:
-        """Starts a server and waits until it listens. It has had no request by then."""
-        process = self.spawn(*command)
-        for _ in attempts(f"{command[0]} to listen"):
-            if is_listening(port):
-                break
-            if process.poll() is not None:
-                raise Failure(f"{command[0]} ends with exit code {process.returncode}")
-        return process
+    def serve(self, port: int, *command: str | Path) -> Server:
+        """Starts a server and waits until it listens. On exit it may end its workers first."""
+        server = Server(self, self.directory, command, port)
+        self.callback(server.stop)
+        return server.start()
 
     def stint(self, *options: str) -> int:
         port = free_port()
-        self.serve(port, STINT, "--addr", f"127.0.0.1:{port}", "--dir", f"stint-{port}", "--event-loops", "2", "--log-level", "warn", *options)
+        Stint(self, self.directory, "--dir", f"stint-{port}", "--event-loops", "2", "--log-level", "warn", *options, address=port).start()
         return port
 
     def redis(self, program: str = "redis-server") -> int:
         port = free_port()
-        self.serve(port, program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--loglevel", "warning")
+        start_redis(self, self.directory, port, program)
         return port
 
     def call(self, port: int, *words: str) -> None:
@@ -58,27 +48,8 @@ class Scene(contextlib.ExitStack):
         copy.write_text(program.read_text())
         return copy
 
-    def converse(self, command: Command) -> Trial:
-        """Starts a program that prints a line for each one that it reads."""
-        trial = Trial(command, [], self.directory, self.log)
-        self.callback(trial.stop)
-        trial.spawn()
-        return trial
-
-
-def is_listening(port: int) -> bool:
-    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
-        return True
-    return False
-
-
-def stop(process: subprocess.Popen[bytes]) -> None:
-    """Lets a server end its workers first."""
-    process.terminate()
-    try:
-        process.wait(DEADLINE)
-    finally:
-        process.kill()
+    def converse(self, command: Command) -> Dialog:
+        return Dialog(self, self.directory, command).spawn()
 
 
 def expect(what: str, got: object, want: object) -> None:

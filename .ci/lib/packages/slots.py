@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from lib.failover import Trial
-from lib.script import ROOT, Command, attempts, run
+from lib.dialog import Dialog
+from lib.script import ROOT, Command, run, wait_until
 
 from .install import Workspace
 from .scene import PROGRAMS, Scene, expect
@@ -34,7 +34,7 @@ class Jobs:
         self._fatal = set(FATAL_JOBS)
         self._lock = threading.Lock()
 
-    def feed_worker(self, worker: Trial) -> bool:
+    def feed_worker(self, worker: Dialog) -> bool:
         """Returns whether the worker has survived."""
         while (job := self._take_job()) is not None:
             expect("a worker's reply", worker.ask("take").strip(), "holding")
@@ -51,8 +51,8 @@ class Jobs:
         with self._lock:
             return self._pending.popleft() if self._pending else None
 
-    def _kill_worker(self, worker: Trial, job: int) -> None:
-        worker.stop()  # with SIGKILL
+    def _kill_worker(self, worker: Dialog, job: int) -> None:
+        worker.kill()
         with self._lock:
             self.killed += 1
             self._fatal.remove(job)
@@ -89,5 +89,5 @@ def check(language: str, workspace: Workspace, scene: Scene) -> str:
     expect("the workers killed", jobs.killed, len(FATAL_JOBS))
     expect("the jobs finished", sorted(jobs.finished), list(range(JOBS)))
     expect("the most jobs at once", jobs.peak, LIMIT)
-    next(True for _ in attempts("all slots to be free") if scene.read_remaining(port, "exports", "acme") == LIMIT)
+    wait_until("all slots to be free", lambda: scene.read_remaining(port, "exports", "acme") == LIMIT)
     return f"{JOBS} jobs, at most {jobs.peak} at once"

@@ -4,11 +4,9 @@ import collections
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-from lib.failover import PASSWORD, Node
-from lib.ports import free_port
-from lib.script import STINT, Failure, attempts
+from lib.script import Failure
+from lib.servers import PASSWORD, Stint, start_cluster
 from lib.syncs import delay_running_syncs, delay_syncs
 
 from .install import Workspace
@@ -23,17 +21,17 @@ GRANT_SYNC_MS = 4000
 GRANTS = 3  # one a second
 
 
-def keep_syncing(node: Node, done: threading.Event) -> float:
+def keep_syncing(node: Stint, done: threading.Event) -> float:
     """A denial needs no sync, but waits for those of other keys. Returns the seconds of the fastest commit."""
     commits = []
     while not done.is_set():
         started = time.monotonic()
-        if node.call("LIMIT", "api", "other"):
+        if node.try_call("LIMIT", "api", "other"):
             commits.append(time.monotonic() - started)
     return min(commits, default=0)
 
 
-def send_burst(app: App, node: Node) -> collections.Counter[str]:
+def send_burst(app: App, node: Stint) -> collections.Counter[str]:
     def send_requests(_: int) -> list[str]:
         together.wait()
         return [app.request_key("spent") for _ in range(ROUNDS)]
@@ -75,17 +73,11 @@ def probe_during_grants(kind: str, app: App) -> float:
 
 def check_grants(workspace: Workspace, scene: Scene) -> str:
     """A single server's grants wait for a sync, and are retried while it is overdue. Checks of unbilled policies must not wait with them."""
-    port = free_port()
-    password = scene.directory / "password"
-    password.write_text(PASSWORD)
-    server = scene.serve(port, STINT, "--addr", f"127.0.0.1:{port}", "--dir", "single", "--requirepass-file", password)
-    scene.callback(server.kill)  # an orderly stop would wait for more syncs
+    server = Stint(scene, scene.directory, "--dir", "single", password=PASSWORD).start()
     for words in SET_POLICY, SPEND_KEY, ("POLICY", "SET", "quota", "calendar-window", "1000", "month"):
-        scene.call(port, "--password-file", str(password), *words)
-    tracer = scene.spawn(*delay_running_syncs(server.pid, GRANT_SYNC_MS, 1))
-    threads = Path(f"/proc/{server.pid}/task")
-    next(True for _ in attempts("strace to attach") if all(f"TracerPid:\t{tracer.pid}\n" in (thread / "status").read_text() for thread in threads.iterdir()))
-    apps = [App(kind, [f"127.0.0.1:{port}"], workspace, scene) for kind in PACKAGES]
+        server.call(*words)
+    delay_running_syncs(server, GRANT_SYNC_MS)
+    apps = [App(kind, [server.addr], workspace, scene) for kind in PACKAGES]
     with ThreadPoolExecutor(len(apps)) as pool:
         slowest = max(pool.map(probe_during_grants, PACKAGES, apps))
     return f"during grants, a denial takes up to {slowest:.2f} s"
@@ -96,14 +88,14 @@ def check(workspace: Workspace, scene: Scene) -> str:
 
 
 def check_cluster(workspace: Workspace, scene: Scene) -> str:
-    nodes = [Node(f"n{i}", scene) for i in (1, 2, 3)]
-    apps = {kind: App(kind, [f"127.0.0.1:{node.direct}" for node in nodes], workspace, scene) for kind in DEFAULT_TIMEOUTS}
+    nodes = [Stint(scene, scene.directory, name=f"n{i}", password=PASSWORD) for i in (1, 2, 3)]
+    apps = {kind: App(kind, [node.addr for node in nodes], workspace, scene) for kind in DEFAULT_TIMEOUTS}
     for node in nodes:
         node.wrapper = delay_syncs(SYNC_MS)
-        node.start(nodes, scene.directory, scene.log)
+    start_cluster(nodes)
     for words in SET_POLICY, SPEND_KEY:
         for node in nodes:
-            next(True for _ in attempts(" ".join(words)) if node.call(*words))
+            node.await_reply(*words)
     for app in apps.values():
         app.await_listener()
 

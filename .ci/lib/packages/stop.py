@@ -10,7 +10,6 @@ import http.client
 import json
 import os
 import re
-import subprocess
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -19,13 +18,14 @@ from typing import NamedTuple
 from urllib.parse import urlencode
 
 from lib.ports import free_port
-from lib.script import DEADLINE, STINT, Failure, attempts, run
+from lib.script import DEADLINE, STINT, Failure, run
+from lib.servers import Server
 
 from .api_guide import replace_once
 from .install import Workspace
 from .pages import read_blocks
 from .readme import JAVASCRIPT, PYTHON, code
-from .scene import PROGRAMS, Scene, expect, is_listening
+from .scene import PROGRAMS, Scene, expect
 
 GUIDE = "docs/guides/llm-budgets.md"
 NOW = 1893501000 * 10**9
@@ -100,26 +100,14 @@ class Host:
             scene.copy(model)
         (scene.directory / case.file).write_text(self.replace_ports(case.program))
         environment = os.environ | {"PATH": f"{workspace.bin}:{os.environ['PATH']}", "GUNICORN_CMD_ARGS": "--no-control-socket"}
-        self.process = subprocess.Popen(self.replace_ports(case.command).split(), cwd=scene.directory, env=environment,
-                                        stdin=subprocess.DEVNULL, stdout=scene.log, stderr=scene.log, start_new_session=True)
-        scene.callback(self.send_signal, SIGKILL)
-        for _ in attempts(f"{case.command} to listen"):
-            if is_listening(self.port):
-                break
-            if self.process.poll() is not None:
-                raise self.describe_failure(f"the host ends with exit code {self.process.returncode}")
+        command = self.replace_ports(case.command).split()
+        self.server = Server(scene, scene.directory, command, self.port, env=environment, start_new_session=True).start()
 
     def replace_ports(self, text: str) -> str:
         return re.sub(r"\b(6390|8000)\b", lambda port: str(self.stint_port if port[0] == "6390" else self.port), text)
 
     def run_stint(self, *args: str) -> str:
         return run(self.scene.directory, STINT, *args, "--addr", f"127.0.0.1:{self.stint_port}")
-
-    def send_signal(self, signal: Signals) -> None:
-        """Signals the host and its workers, and waits for the host's end."""
-        if self.process.returncode is None:
-            os.killpg(self.process.pid, signal)
-            self.process.wait(DEADLINE)
 
     def read_export(self) -> tuple[int, int]:
         """Returns the columns used and settled."""
@@ -139,7 +127,7 @@ class Host:
             chunks += call.count_chunks(data)
             if time.monotonic() < stop_at - TOLERANCE:
                 early_chunks = chunks
-        self.send_signal(self.case.signal)
+        self.server.end(self.case.signal, DEADLINE)
         with contextlib.suppress(ConnectionError, http.client.IncompleteRead):
             while data := response.read1():
                 chunks += call.count_chunks(data)
@@ -149,7 +137,7 @@ class Host:
     def fail_and_stop(self, response: http.client.HTTPResponse) -> range:
         expect("the status", response.status, 500)
         time.sleep(TOLERANCE)
-        self.send_signal(self.case.signal)
+        self.server.end(self.case.signal, DEADLINE)
         return range(1)
 
     def check_bill(self) -> str:
@@ -158,18 +146,15 @@ class Host:
             caller.request("POST", call.path, call.body, call.headers)
             try:
                 right = (self.fail_and_stop if self.case.provider_fails else self.stream_and_stop)(caller.getresponse())
-                expect("the exit code", self.process.returncode, -self.case.signal)
+                expect("the exit code", self.server.process.returncode, -self.case.signal)
                 expect("used and settled before the TTL", self.read_export(), (call.estimate, 0))
                 self.scene.call(self.stint_port, "DEBUG", "CLOCK", str(NOW + TTL + 10**9))
                 used, settled = self.read_export()
                 if used not in right or settled:
                     raise Failure(f"the export has {used} used and {settled} settled, want {right[0]} to {right[-1]}, and 0")
             except Failure as error:
-                raise self.describe_failure(str(error)) from None
+                raise Failure(f"{self.case}: {error}\n{self.server.read_log()[-1500:]}") from None
         return f"{used} of {max(right[-1] - call.chunk_tokens, 0)}"
-
-    def describe_failure(self, fault: str) -> Failure:
-        return Failure(f"{self.case}: {fault}\n{(self.scene.directory / 'log').read_text()[-1500:]}")
 
 
 def run_cases(workspace: Workspace, scene: Scene, cases: list[Case]) -> str:

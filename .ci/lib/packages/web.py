@@ -13,6 +13,7 @@ from typing import Any
 
 from lib.ports import free_port
 from lib.script import ROOT, STINT, Failure
+from lib.servers import Stint
 
 from .install import Workspace
 from .scene import Scene
@@ -281,16 +282,13 @@ def run_case(case: Case, table: dict[str, Any], app: App, stint: Path, server: S
 
 def start_server(scene: Scene, stint: Path) -> Server:
     """Its clock stands still, so no quota renews and no lease expires."""
-    port = free_port()
-    scene.serve(port, stint, "--addr", f"127.0.0.1:{port}", "--durability", "none", "--event-loops", "2", "--log-level", "error",
-                "--enable-debug-command", "--debug-clock", "1893501000000000000")
-    return scene.enter_context(Server(port))
+    server = Stint(scene, scene.directory, "--durability", "none", "--event-loops", "2", "--log-level", "error",
+                   "--enable-debug-command", "--debug-clock", "1893501000000000000", binary=stint)
+    return scene.enter_context(Server(server.start().port))
 
 
 def start_sidecar(scene: Scene, stint: Path, upstream: Server) -> int:
-    port = free_port()
-    scene.serve(port, stint, "--addr", f"127.0.0.1:{port}", "--upstream", f"127.0.0.1:{upstream.port}", "--log-level", "error")
-    return port
+    return Stint(scene, scene.directory, "--upstream", f"127.0.0.1:{upstream.port}", "--log-level", "error", binary=stint).start().port
 
 
 def run_table(target: str, python: Path, stint: Path, scene: Scene, words: Sequence[str], report: Callable[[str], object]) -> str:
@@ -311,7 +309,7 @@ def run_table(target: str, python: Path, stint: Path, scene: Scene, words: Seque
         started = time.monotonic()
         faults.append(run_case(case, table, app, stint, server, relay_port))
         report(f"FAIL {faults[-1]}" if faults[-1] else f"ok   {case.name} ({time.monotonic() - started:.2f}s)\n")
-        if app.process.poll() is not None:
+        if app.program.process.poll() is not None:
             break
     if any(faults):
         raise Failure(f"{len(faults) - faults.count('')} of {len(faults)} cases fail")

@@ -6,17 +6,15 @@ handler connects to the runner's backend, which thus counts the handlers, holds 
 """
 
 import json
-import os
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from lib.dialog import Dialog
 from lib.ports import free_port
-from lib.script import DEADLINE, ROOT, Command, Failure, run
+from lib.script import ROOT, Command, Failure, run
 
-from .scene import Scene, stop
-from .web_wire import select_readable
+from .scene import Scene
 
 APPS = ROOT / ".ci/clients/web"
 PYTHON_PACKAGES = ["flask-cors==6.1.0", "django-cors-headers==4.9.0", "websockets==17.4"]
@@ -72,12 +70,10 @@ class App:
         self.directory = scene.directory / str(self.port)
         self.directory.mkdir()
         command = prepare(self.target, python, scene, self.port)
-        environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}  # or each app compiles its framework anew, which takes seconds
-        with (self.directory / "log").open("a") as log:
-            self.process = subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
-        self.log = scene.enter_context((self.directory / "log").open())
-        scene.enter_context(self.process)
-        scene.callback(stop, self.process)
+        # With that variable set, each app would compile its framework anew, which takes seconds.
+        self.program = Dialog(scene, self.directory, ["env", "PYTHONDONTWRITEBYTECODE=", *command]).spawn()
+        scene.callback(self.program.stop)
+        self.log = scene.enter_context(self.program.log.open())
 
     def is_among(self, names: list[str]) -> bool:
         return self.name in names or (self.target.routes and ROUTES in names)
@@ -94,10 +90,5 @@ class App:
         self.ask("")
 
     def ask(self, line: str) -> None:
-        assert self.process.stdin and self.process.stdout
-        self.process.stdin.write(line.encode() + b"\n")
-        reply = b""
-        while not reply.endswith(b"\n") and select_readable([self.process.stdout], DEADLINE):
-            reply += os.read(self.process.stdout.fileno(), 100) or b"ended\n"
-        if reply != b"done\n":
+        if self.program.ask(line) != "done\n":
             raise Failure(f"the app cannot {'be built' if line else 'close its limiter'}")

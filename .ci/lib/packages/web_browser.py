@@ -9,14 +9,13 @@ import json
 import os
 import queue
 import socketserver
-import subprocess
-import threading
 from pathlib import Path
 
 from lib.script import DEADLINE, STINT, Failure
+from lib.servers import Server, serve_in_thread
 
 from .install import Workspace
-from .scene import Scene, stop
+from .scene import Scene
 from .web import start_server
 from .web_app import FRAMEWORKS, App
 
@@ -43,10 +42,7 @@ class Backend(socketserver.BaseRequestHandler):
 
 
 def serve(scene: Scene, handler: type[socketserver.BaseRequestHandler]) -> int:
-    server = scene.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler))
-    threading.Thread(target=server.serve_forever, args=(0.02,)).start()
-    scene.callback(server.shutdown)
-    return server.server_port
+    return serve_in_thread(scene, http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)).server_port
 
 
 def visit(scene: Scene, page: str) -> dict[str, object]:
@@ -62,13 +58,13 @@ def visit(scene: Scene, page: str) -> dict[str, object]:
 
     as_root = ["--no-sandbox"] if os.geteuid() == 0 else []
     command = [os.environ.get("CHROMIUM", "chromium"), *FLAGS, *as_root, f"http://127.0.0.1:{serve(scene, Site)}/"]
-    with subprocess.Popen(command, cwd=scene.directory, stdout=scene.log, stderr=scene.log) as browser:
-        try:
-            return dict(json.loads(posts.get(timeout=DEADLINE)))
-        except queue.Empty:
-            raise Failure(f"the page has not reported within {DEADLINE} s") from None
-        finally:
-            stop(browser)
+    browser = Server(scene, scene.directory, command).spawn()
+    try:
+        return dict(json.loads(posts.get(timeout=DEADLINE)))
+    except queue.Empty:
+        raise Failure(f"the page has not reported within {DEADLINE} s") from None
+    finally:
+        browser.stop()
 
 
 def run_page(python: Path, stint: Path, scene: Scene) -> None:

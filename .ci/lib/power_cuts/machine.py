@@ -9,6 +9,7 @@ import threading
 from pathlib import Path
 
 from lib.script import Failure, run
+from lib.servers import Server
 
 from .disk import SIZE, Disk, Pages
 
@@ -70,15 +71,14 @@ class Machine:
         self.console = cleanup.enter_context(console)
         self.output = cleanup.enter_context(console.makefile(errors="replace"))
         with guest_nbd, guest_console:
-            qemu = subprocess.Popen(
+            self.qemu = Server(
+                cleanup, scratch,
                 [QEMU, "-accel", "tcg", "-cpu", "Nehalem", "-m", "512", "-nodefaults", "-display", "none", "-no-reboot",
                  "-kernel", "kernel", "-initrd", "initramfs", "-append", KERNEL_OPTIONS,
                  "-chardev", f"socket,id=console,fd={guest_console.fileno()}", "-serial", "chardev:console",
                  "-drive", f"if=virtio,format=raw,file.driver=nbd,file.server.type=fd,file.server.str={guest_nbd.fileno()}",
                  "-drive", f"if=virtio,format=raw,cache=unsafe,file={self.archive.name}"],
-                cwd=scratch, stdin=subprocess.DEVNULL, pass_fds=(guest_nbd.fileno(), guest_console.fileno()))
-        cleanup.enter_context(qemu)
-        cleanup.callback(qemu.kill)
+                pass_fds=(guest_nbd.fileno(), guest_console.fileno())).spawn()
         self.read_output("the boot")
 
     def run_shell(self, line: str) -> str:
@@ -94,7 +94,7 @@ class Machine:
                 raise Failure(f"{command} fails in the machine:\n{output}")
             if ended:
                 return output
-        raise Failure(f"the machine has stopped during {command}:\n{output}")
+        raise Failure(f"the machine has stopped during {command}:\n{output}{self.qemu.read_log()}")
 
     def mount_image(self, image: Pages, file_system: str) -> None:
         """The kernel replays the file system's journal, as after a boot. It caches nothing of an unmounted disk."""

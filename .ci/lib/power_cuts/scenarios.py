@@ -4,6 +4,8 @@ import json
 import shlex
 from dataclasses import replace
 
+from lib.script import Failure
+
 from .machine import Machine
 from .promise import (
     SERVER_OPTIONS,
@@ -12,7 +14,6 @@ from .promise import (
     TAKE_TOKEN,
     Change,
     Promise,
-    parse_reply,
 )
 
 INTERVAL = "--durability interval"
@@ -21,6 +22,14 @@ BACKUP = "backup backups --keep 1"
 FILL_SEGMENT = "EVAL 'return redis.call([[SET]], KEYS[1], string.rep([[x]], 300000))' 1 filler"  # the log's first, like a block of the journal, has 256 KiB
 APPLY_BILLED = "REVISION APPLY CONFIRM FILE policies policies.yaml 'policies: {billed: {calendar-window: {limit: 99, period: month}, history: 3}}'"
 FROM_SERVER = "--from 127.0.0.1:6390"
+
+
+def parse_reply(command: str, replies: str) -> list[str]:
+    """The numbers and strings of a reply that is followed by that of QUIT, as the machine's console shows them."""
+    lines = replies.splitlines()
+    if len(lines) < 2 or replies.startswith("-"):
+        raise Failure(f"{command} gets {replies!r}")
+    return [line.lstrip("+:") for line in lines[:-1] if not line.startswith(("*", "$"))]
 
 
 class Recording:

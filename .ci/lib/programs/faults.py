@@ -17,20 +17,20 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from lib import failover
-from lib.failover import BURST, PASSWORD
-from lib.packages.faults import Cluster, frozen, killed
+from lib.failover import BURST, Node, SentinelNode
 from lib.packages.scene import Scene
 from lib.ports import free_port
-from lib.script import DEADLINE, STINT, Failure, attempts, run
+from lib.report import report
+from lib.script import DEADLINE, STINT, Failure, attempts, run, wait_until
+from lib.servers import PASSWORD, elect, frozen, killed, start_cluster
 
 from .recipes import Recipe
-from .servers import Node, SingleServer
 
 RECOVERY_BOUND = 5  # seconds
 STREAK = 5  # turns in a row with the right verdicts, from the first of which the application counts as recovered
 # Seconds between turns until then. A recipe that spends a request on each of its dead connections must miss the bound.
 TURN_INTERVAL = 0.4
+DECISION = rb"[+\n](ok|blocked)\r\n"  # the reason, in the reply to a check
 BLOCKED, FIRST_GOOD = "127.0.0.2", ipaddress.IPv4Address("127.0.1.1")
 
 
@@ -55,25 +55,31 @@ class GoodCaller:
     undecided: int = 0
 
 
-class Application(failover.Trial):
+class Application:
     """One process of a recipe, and its servers. It starts while they are down."""
 
-    def __init__(self, recipe: Recipe, scene: Scene, servers: list[Node]) -> None:
-        super().__init__([], servers, scene.directory, scene.log)
-        self.recipe, self.servers, self.cluster = recipe, servers, Cluster(scene, servers)
+    def __init__(self, recipe: Recipe, scene: Scene, cluster: bool) -> None:
+        self.recipe, self.directory, self.log = recipe, scene.directory, scene.log
+        self.nodes: list[Node]
+        if cluster:
+            self.nodes = start_cluster([SentinelNode(scene, scene.directory, f"n{i}") for i in (1, 2, 3)])
+        else:
+            self.nodes = [Node(scene, scene.directory, "server", "--dir", "data").start()]
+        for node in self.nodes:
+            node.proxy.decision = DECISION
         self.port = free_port()
         self.callers: list[GoodCaller] = []
         self.move_caller()
-        self.cluster.must("POLICY", "SET", "api", "sliding-log", str(BURST), "1d")
-        self.cluster.must("OVERRIDE", "SET", "api", BLOCKED, "BLOCK")
+        self.nodes[0].await_reply("POLICY", "SET", "api", "sliding-log", str(BURST), "1d")
+        self.nodes[0].await_reply("OVERRIDE", "SET", "api", BLOCKED, "BLOCK")
         self.stop_servers()
         self.serve(scene)
 
     def serve(self, scene: Scene) -> None:
-        recipe, local_port = self.recipe, free_port() if self.recipe.sidecar else self.nodes[0].port
+        recipe, local_port = self.recipe, free_port() if self.recipe.sidecar else self.nodes[0].proxy.port
         password_file = self.directory / "password"
         password_file.write_text(PASSWORD)
-        values = {"6390": local_port, "/etc/stint/password": password_file} | {str(6391 + i): node.port for i, node in enumerate(self.nodes)}
+        values = {"6390": local_port, "/etc/stint/password": password_file} | {str(6391 + i): node.proxy.port for i, node in enumerate(self.nodes)}
         substitute = partial(re.compile("|".join(values)).sub, lambda found: str(values[found[0]]))
         for name, text in recipe.files.items():
             (self.directory / name).write_text(substitute(text))
@@ -86,13 +92,13 @@ class Application(failover.Trial):
     def stop_servers(self) -> None:
         """Stops them at once, so that no node hands its clients to another."""
         with ThreadPoolExecutor() as pool:
-            list(pool.map(Node.stop, self.servers))
+            list(pool.map(Node.stop, self.nodes))
 
     def start_servers(self, servers: list[Node]) -> None:
         """Returns when they decide."""
         for server in servers:
-            self.cluster.respawn(server)
-        next(reply for _ in attempts("a decision") if (reply := servers[0].call("LIMIT", "api", "probe", "0")))
+            server.start()
+        servers[0].await_reply("LIMIT", "api", "probe", "0")
 
     def get(self, address: str) -> Response:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE, source_address=(address, 0))
@@ -133,16 +139,17 @@ class Application(failover.Trial):
             raise Failure("a caller has a verdict while the servers are down")
 
     @contextlib.contextmanager
-    def before_replies(self, action: Callable[[failover.Node], object]) -> Iterator[None]:
+    def before_replies(self, action: Callable[[Node], object]) -> Iterator[None]:
         """Meanwhile, each proxy runs action before it passes a decision on."""
         for node in self.nodes:
-            node.before_reply = partial(action, node)
+            node.proxy.before_reply = partial(action, node)
         yield
         for node in self.nodes:
-            node.before_reply = lambda: None
+            node.proxy.before_reply = lambda: None
 
-    def call(self) -> failover.Node | None:
-        deciders: list[failover.Node] = []
+    def find_decider(self) -> Node | None:
+        """Sends a request, and returns the node that has decided it, if any."""
+        deciders: list[Node] = []
         with self.before_replies(deciders.append):
             return deciders[-1] if self.ask_as_good() else None
 
@@ -150,7 +157,7 @@ class Application(failover.Trial):
         """Leaves the application with a connection for each thread, as traffic does, by holding each reply until all have asked."""
         threads = self.recipe.threads
 
-        def gather(barrier: threading.Barrier, _: failover.Node) -> None:
+        def gather(barrier: threading.Barrier, _: Node) -> None:
             with contextlib.suppress(threading.BrokenBarrierError):
                 barrier.wait()
 
@@ -162,17 +169,17 @@ class Application(failover.Trial):
                 if all(decided) and not barrier.broken:
                     return
 
-    def use_first_node(self) -> failover.Node:
+    def use_first_node(self) -> Node:
         """Makes the first node the leader, and closes the application's connections until it uses that node."""
         first = self.nodes[0]
         for _ in attempts(f"the application to use {first.name}"):
-            self.elect(first)
-            node = self.served()
+            elect(first, self.nodes)
+            node = wait_until("a call to succeed", self.find_decider)
             if node is first:
                 break
-            node.faults.append(lambda: None)
-            self.call()
-            node.take_fault()
+            node.proxy.faults.append(lambda: None)
+            self.find_decider()
+            node.proxy.take_fault()
         self.fill_pool()
         return first
 
@@ -191,7 +198,7 @@ class Application(failover.Trial):
 
     def audit(self) -> None:
         for caller in self.callers:
-            _, limit, remaining, *_ = self.cluster.must("LIMIT", "api", caller.address, "0", "PEEK")
+            _, limit, remaining, *_ = self.nodes[0].await_reply("LIMIT", "api", caller.address, "0", "PEEK")
             counted = int(limit) - int(remaining)
             if not caller.allowed <= counted <= caller.allowed + caller.undecided:
                 raise Failure(f"the server has counted {counted} requests of {caller}")
@@ -200,11 +207,11 @@ class Application(failover.Trial):
 def start_late(app: Application) -> float:
     """The servers start after the application. The first node of a cluster stays down until the callers have their verdicts."""
     app.expect_outage()
-    first, *others = app.servers
+    first, *others = app.nodes
     app.start_servers(others or [first])
     seconds = app.measure_recovery(time.monotonic())
     if others:
-        app.cluster.respawn(first)
+        first.start()
     return seconds
 
 
@@ -214,7 +221,7 @@ def delay_reply(app: Application) -> float:
     for _ in attempts("a reply to delay"):
         delayed, responded = threading.Event(), threading.Event()
 
-        def delay(_: failover.Node, delayed: threading.Event = delayed, responded: threading.Event = responded) -> None:
+        def delay(_: Node, delayed: threading.Event = delayed, responded: threading.Event = responded) -> None:
             if not delayed.is_set():  # a resent check would get its reply
                 delayed.set()
                 responded.wait()
@@ -232,23 +239,23 @@ def kill_leader(app: Application) -> float:
     """The leader dies between a commit and its reply."""
     for _ in attempts("a reply to lose"):
         leader = app.use_first_node()
-        leader.faults.append(leader.kill)
+        leader.proxy.faults.append(leader.kill)
         since = time.monotonic()
         app.ask_as_good()
-        if not leader.take_fault():
+        if not leader.proxy.take_fault():
             break
-    with killed(app.cluster, leader):
+    with killed(leader):
         return app.measure_recovery(since)
 
 
 def freeze_leader(app: Application) -> float:
     """The leader finds a check in its socket when it wakes."""
     leader = app.use_first_node()
-    with frozen(app.cluster, leader):
+    with frozen(leader):
         since = time.monotonic()
         app.ask_as_good()
         seconds = app.measure_recovery(since)
-    app.elect(leader)  # by now it has read that check
+    elect(leader, app.nodes)  # by now it has read that check
     return seconds
 
 
@@ -257,7 +264,7 @@ def restart(app: Application) -> float:
     app.fill_pool()
     app.stop_servers()
     app.expect_outage()
-    app.start_servers(app.servers)
+    app.start_servers(app.nodes)
     return app.measure_recovery(time.monotonic())
 
 
@@ -280,9 +287,15 @@ def start_application(recipe: Recipe, folder: Path, cluster: bool) -> Iterator[A
     """Adds the end of the log to a failure."""
     with Scene(folder) as scene:
         try:
-            yield Application(recipe, scene, [Node(f"n{i}", scene) for i in (1, 2, 3)] if cluster else [SingleServer("server", scene)])
+            yield Application(recipe, scene, cluster)
         except (Failure, OSError, http.client.HTTPException) as error:
             raise Failure(f"{error}\nThe end of the log:\n{(scene.directory / 'log').read_text()[-6000:]}") from error
+
+
+def survive(fault: Fault, app: Application) -> str:
+    seconds = fault.cause(app)
+    app.audit()
+    return f"verdicts after {seconds:.2f} s"
 
 
 def run_table(read_recipe: Callable[[bool], Recipe], name: str, folder: Path) -> None:
@@ -291,24 +304,22 @@ def run_table(read_recipe: Callable[[bool], Recipe], name: str, folder: Path) ->
             for fault_name, fault in TABLE.items():
                 if fault.needs_cluster and not cluster:
                     continue
-                case = f"Programs/{name}/{servers}/{fault_name}"
-                try:
-                    seconds = fault.cause(app)
-                    app.audit()
-                except (Failure, OSError, http.client.HTTPException) as error:
-                    print(f"--- FAIL: {case}: {error}", flush=True)
-                    raise
-                print(f"--- PASS: {case} (verdicts after {seconds:.2f}s)", flush=True)
+                if not report(f"Programs/{name}/{servers}/{fault_name}", partial(survive, fault, app)):
+                    raise Failure(f"the table ends at {servers}/{fault_name}")
+
+
+def expect_no_recovery(recipe: Recipe, folder: Path, fault_name: str) -> str:
+    with start_application(recipe, folder, cluster=False) as app:
+        start_late(app)
+        try:
+            TABLE[fault_name].cause(app)
+        except NoRecovery as failure:
+            return f"as expected, {failure}"
+        raise Failure(f"the recipe recovers from {fault_name}, so the table would not find its bug")
 
 
 def expect_failures(read_recipe: Callable[[], Recipe], name: str, folder: Path) -> None:
     """Shows that the table finds a recipe that keeps its connection after an error. Each fault gets a healthy process."""
     for fault_name in "late-reply", "restart":
-        with start_application(read_recipe(), folder, cluster=False) as app:
-            start_late(app)
-            try:
-                TABLE[fault_name].cause(app)
-            except NoRecovery as failure:
-                print(f"--- PASS: Programs/{name}/{fault_name} (as expected, {failure})", flush=True)
-            else:
-                raise Failure(f"{name} recovers from {fault_name}, so the table would not find its bug")
+        if not report(f"Programs/{name}/{fault_name}", partial(expect_no_recovery, read_recipe(), folder, fault_name)):
+            raise Failure(f"the table ends at {fault_name}")
