@@ -162,8 +162,8 @@ func (c *checker) checkReceipts() {
 	last := c.Number("receipts_last_open_eviction_time")
 	switch {
 	case last > 0 && time.UnixMicro(c.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
-		c.addWarning("receipts", "Receipts of request IDs were evicted", "%d open and %s so far, so "+effect,
-			c.Number("receipts_evicted_open"), format.Count(c.Number("receipts_evicted_settled"), "settled receipt", "settled receipts"))
+		c.addWarning("receipts", "Receipts of request IDs were evicted", "%s open and %s so far, so "+effect,
+			format.Number(c.Number("receipts_evicted_open")), format.Count(c.Number("receipts_evicted_settled"), "settled receipt", "settled receipts"))
 	case capacity > 0 && used > capacity/100*fullPercent:
 		c.addWarning("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(capacity))
 	}

@@ -22,7 +22,8 @@ func (r *Remote) expandURLIntoOptions() error {
 	}
 	u, err := parseRedisURL(r.Addr[0], false)
 	splitAtComma := strings.Contains(strings.Join(r.Addr[1:], ""), "@") // the flag parser split the URL within the password
-	if err != nil || splitAtComma || strings.ContainsAny(r.Addr[0], "?#") {
+	scheme, _, _ := strings.Cut(strings.ToLower(r.Addr[0]), "://")
+	if err != nil || (scheme != "redis" && scheme != "rediss") || u.hasMoreHosts || splitAtComma || strings.ContainsAny(r.Addr[0], "?#") {
 		return errURL
 	}
 	r.Addr = append(u.Addr, r.Addr[1:]...)

@@ -15,6 +15,7 @@ func TestAddrTakesRedisURLs(t *testing.T) {
 		"redis://:s3cret@host:6390/3":        "host:6390  s3cret 3",
 		"redis://s3cret@host:6390/":          "host:6390  s3cret 0",
 		"rediss://app:s3cret%2F@[::1]:6390":  "tls:[::1]:6390 app s3cret/ 0",
+		"unix:///run/s3cret.sock":            "",
 		"redis://app:s3cret/x@host":          "",
 		"redis://app:1,s3cret@host":          "",
 		"redis://app:s3cret@host/one":        "",

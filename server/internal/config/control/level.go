@@ -7,7 +7,6 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/rules"
 )
 
 // This file rejects policies and rules until all nodes of the cluster can read them. An older node would fail open
@@ -45,7 +44,7 @@ func (c *Controller) explainRejection(q *Change, err error) error {
 		return err
 	}
 	for k, files := range q.Files {
-		parsed, invalid := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Serving}, k, files)
+		parsed, invalid := parseGivenFiles(&memlimit.Budget{Room: memlimit.Serving}, k, files)
 		if invalid != nil {
 			continue
 		}
