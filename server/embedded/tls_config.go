@@ -105,7 +105,7 @@ func (s *secrets) warnCertificateProblems(now time.Time, log *slog.Logger) {
 
 func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
 	certs := s.secrets.certs
-	err := a.Confirm() // confirm before reading, because certs.Reload puts the files into use as soon as it has read them
+	err := a.Confirm() // confirm before reading, because Certificates.Reload puts the files into use as soon as it has read them
 	if err == nil {
 		err = certificateError(certs.Reload())
 	}

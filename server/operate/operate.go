@@ -1,10 +1,11 @@
-// Package operate implements the operator commands "why", "block", "unblock", "override" and "grant". The CLI and
-// the admin UI both use it, and show the explanations that it writes.
+// Package operate implements the operator commands, such as "why", "block" and "grant". The CLI and the admin UI both
+// use it, and show the explanations that it writes. It also has what the CLI needs from the server's own code: dry
+// runs of rules, the counters of Envoy's descriptors, and the layout of replies.
 //
 // Applications should not import it: use the CLI with --json.
 //
-// It uses only ordinary commands and their replies, so it works through any node of a cluster, in process and over
-// the network. It has no clock: all times are the server's.
+// The operator commands use only ordinary commands and their replies, so they work through any node of a cluster, in
+// process and over the network. The package has no clock: all times are the server's.
 package operate
 
 import (

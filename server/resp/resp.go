@@ -4,8 +4,8 @@
 //
 // Applications should not import it: use package client or any Redis client.
 //
-// The package knows no commands, starts no goroutines, and does no I/O except in those two functions. A Guard or
-// Writer belongs to one connection, and is not safe for concurrent use.
+// The package runs no commands and starts no goroutines. It also counts and logs why connections are closed.
+// A Guard or Writer belongs to one connection, and is not safe for concurrent use.
 package resp
 
 // Versions of the protocol. A connection begins with RESP2; HELLO changes it.

@@ -126,7 +126,7 @@ func (f *fileParser) decodeSingleDocument(data []byte) *yaml.Node {
 }
 
 // decodeDocuments returns the YAML documents of a text that input.Text has decoded, or that a revision stores.
-// Revisions of 0.9 and older can hold UTF-16 with a byte order mark, which the YAML library reads.
+// 0.9 stored a UTF-16 file undecoded if it contained U+FFFD. The YAML library reads that by its byte order mark.
 func (f *fileParser) decodeDocuments(data []byte) (all []*yaml.Node, ok bool) {
 	text := lineReader{data: data}
 	f.texts = append(f.texts, revision.File{Name: f.name, Text: text.data})

@@ -1,8 +1,6 @@
 // Package admin serves the admin port: Prometheus metrics, /healthz, /readyz, pprof, and the admin UI (package
 // ui).
 //
-// Applications should not import it: it is a part of the server, which package embedded runs.
-//
 // A password is needed only to access keys in the admin UI. Everybody who reaches the address can see the rest, so
 // the caller must choose a safe address.
 package admin

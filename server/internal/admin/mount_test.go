@@ -20,7 +20,7 @@ func TestHandlerOnAnotherServer(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			srv, err := redisapi.New(redisapi.Config{Keyspace: ks, Addrs: []string{"127.0.0.1:0"}, MaxClients: 1, Log: discard()})
+			srv, err := redisapi.New(redisapi.Config{Keyspace: ks, Addrs: []string{"127.0.0.1:0"}, MaxClients: 1, Log: discard(), Version: "1.2.3"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -66,7 +66,7 @@ func TestHandlerOnAnotherServer(t *testing.T) {
 				visit(link[1], "", "", 200)
 			}
 			if status := visit("api/status", "", "", 200); strings.Contains(status, "not stint") {
-				t.Errorf("without a Version: %.300s", status)
+				t.Errorf("the status: %.300s", status)
 			}
 
 			// These come from loopback without a forwarding header, as they do through a sidecar.

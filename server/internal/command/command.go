@@ -3,8 +3,6 @@
 // replies to COMMAND and docs/reference/commands.md are all derived from the table. The details and examples of
 // that page are in reference.md.in, beside this file.
 //
-// Applications should not import it: it is a part of the server, which package embedded runs.
-//
 // There are two kinds of commands. A store command is a function on an engine.Tx. A store runs it through the
 // Executor, on any goroutine. This package has the store commands for limits and keys. A connection command works
 // on the state of one connection, and the session of the connection runs it between two batches. Most connection

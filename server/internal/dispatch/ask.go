@@ -9,8 +9,6 @@
 //	policyLookup   finds policies and overrides in this node's local state
 //	query          decides a check that arrived over HTTP or from Envoy
 //	checkBatch     decides CHECK commands and renders their replies
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
 package dispatch
 
 import (

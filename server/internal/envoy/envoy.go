@@ -1,6 +1,4 @@
 // Package envoy implements the rate limit service of Envoy and Istio: envoy.service.ratelimit.v3 over gRPC.
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
 package envoy
 
 import (

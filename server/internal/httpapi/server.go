@@ -1,7 +1,5 @@
 // Package httpapi serves rate limit checks over HTTP: forward-auth for gateways such as nginx, and an API for
 // applications without a Redis client.
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
 package httpapi
 
 import (

@@ -1,8 +1,6 @@
 // Package lua is the Lua 5.1 interpreter behind EVAL. It behaves like Redis's interpreter, but has no
 // coroutines. A script is compiled once and can run many times.
 //
-// Applications should not import it. It is part of the server, which package embedded runs.
-//
 // The interpreter knows nothing about keys or connections: redis.call invokes a Host, and a script's result is a
 // RESP reply. Each run has exact budgets for steps and memory, and the host decides whether a long script may
 // continue.
@@ -16,7 +14,7 @@ package lua
 
 import "github.com/stint-dev/stint/server/internal/lua/internal/interp"
 
-// The parts of package lua that hosts need.
+// The parts of package interp that hosts need.
 type (
 	Host    = interp.Host
 	Machine = interp.Machine

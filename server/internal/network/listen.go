@@ -20,7 +20,7 @@ type TLSAddr struct{ *net.TCPAddr }
 // Network returns "tls".
 func (TLSAddr) Network() string { return "tls" }
 
-// FormatAddr formats a listener's address in the syntax of Listen and ListenTLS.
+// FormatAddr formats a listener's address in the syntax of the options.
 func FormatAddr(a net.Addr) string {
 	if n := a.Network(); n == "unix" || n == "tls" {
 		return n + ":" + a.String()

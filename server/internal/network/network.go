@@ -1,5 +1,5 @@
-// Package network decides where a server's TCP listeners and connections come from: the operating system, or the
-// network that an embedder has configured.
+// Package network opens a server's listeners and connections, on the operating system or on the network that an
+// embedder has configured. It also has what the ports share: TLS, connection limits, and counts of traffic.
 package network
 
 import (
@@ -17,9 +17,8 @@ type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 type listenKey struct{}
 
-// WithListen returns a context that makes Listen use the given function instead of the operating system. The
-// function travels in the context because the exported functions that open ports already take a context, and their
-// signatures cannot change.
+// WithListen returns a context that makes ListenTCP use the given function instead of the operating system. The
+// function travels in the context because every function that opens a port already takes one.
 func WithListen(ctx context.Context, listen ListenFunc) context.Context {
 	return context.WithValue(ctx, listenKey{}, listen)
 }

@@ -1,7 +1,5 @@
 // Package redisapi serves the Redis protocol for a keyspace. It wires together listeners, sessions, the command table
 // and a store, runs the periodic tasks, and shuts down gracefully.
-//
-// Applications should not import it: package embedded adds persistence, clustering and the HTTP ports to it.
 package redisapi
 
 import (

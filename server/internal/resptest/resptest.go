@@ -1,4 +1,4 @@
-// Package resptest parses RESP replies for stint's own tests. Applications should not import it.
+// Package resptest parses RESP replies for stint's own tests.
 package resptest
 
 import (

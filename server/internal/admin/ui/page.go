@@ -2,8 +2,6 @@
 // and rules need no authentication. Reading or changing a key needs the password, or a browser on this machine if
 // no password is set.
 //
-// Applications should not import it: use AdminHandler of package embedded.
-//
 // The package keeps 15 minutes of stats, and queries the server for everything else. It reads and changes keys
 // through package operate.
 //

@@ -1,7 +1,5 @@
 // Package local implements store.Store for a single node: it executes each batch synchronously, in memory, at one
 // reading of the clock. Package persist saves the state.
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
 package local
 
 import (

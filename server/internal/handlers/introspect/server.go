@@ -2,8 +2,6 @@
 // LATENCY, RAFT, SAVE, HELLO and AUTH. It also keeps the command statistics, and builds the table of all commands.
 // It makes no rate limit decisions, does network and disk I/O only through injected functions, and starts no
 // goroutine.
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
 package introspect
 
 import (

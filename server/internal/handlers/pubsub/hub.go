@@ -1,7 +1,5 @@
 // Package pubsub implements Redis pub/sub: SUBSCRIBE and PUBLISH. Delivery is at most once: a message reaches only
 // clients that are connected and subscribed at that moment.
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
 package pubsub
 
 import (

@@ -1,7 +1,5 @@
 // Package scripts implements the EVAL and SCRIPT commands. It caches compiled scripts, and runs each redis.call in
 // the script's transaction.
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
 package scripts
 
 import (

@@ -1,8 +1,6 @@
 // Package values implements the Redis commands on strings, counters, hashes, lists, sets and sorted sets. Rate
 // limiter libraries that keep their state in Redis get the same replies and errors here.
 //
-// Applications should not import it: it is a part of the server, which package embedded runs.
-//
 // The commands are functions on an engine.Tx, like the commands on limits. Package engine/data changes the values;
 // this package parses arguments and writes replies.
 package values

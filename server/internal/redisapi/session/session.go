@@ -1,8 +1,6 @@
 // Package session is the state machine of one client connection: parsed commands go in, and reply bytes come out.
 // It does no I/O and starts no goroutine, so any transport can use it.
 //
-// Applications should not import it: it is a part of the server, which package embedded runs.
-//
 // Commands that arrive together are collected, and then decided by Flush. Neighbouring commands on keys become one
 // store.Batch. Commands about the connection run between the batches. Replies keep the order of the commands.
 //

@@ -1,8 +1,6 @@
 // Package transport is the network layer of the Redis port. It accepts connections, reads, validates and parses
 // requests, passes them to the connection's Session, and writes the replies.
 //
-// Applications should not import it: it is a part of the server, which package embedded runs.
-//
 // It knows no commands and decides nothing. It protects the process: it limits the number of clients, the memory
 // that each can use, and how long a client may block or be idle. A fault in one connection ends only that
 // connection.
