@@ -43,7 +43,8 @@ func newTesterWith(t *testing.T, rules command.Rules) *tester {
 	x := &tester{t: t, clock: local.NewClockFrom(nil, 0), log: &bytes.Buffer{}}
 	x.at(0)
 	node := &introspect.Server{
-		Clock: x.clock.Now, Keyspace: func() engine.Stats { return ks.Stats(x.clock.Now()) },
+		Version: "1.2.3",
+		Clock:   x.clock.Now, Keyspace: func() engine.Stats { return ks.Stats(x.clock.Now()) },
 		AskNodes: func(_ context.Context, q store.Query) []store.NodeCounts {
 			return []store.NodeCounts{q.Answer(ks, x.clock.Now())}
 		},
