@@ -31,7 +31,8 @@ class Dialog(Server):
         return self
 
     def ask(self, request: str) -> str:
-        print(request, file=self.process.stdin, flush=True)
+        assert self.process.stdin
+        os.write(self.process.stdin.fileno(), f"{request}\n".encode())  # a buffer would report a broken pipe again at exit
         return self.read()
 
     def read(self) -> str:

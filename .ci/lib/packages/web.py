@@ -18,7 +18,14 @@ from lib.servers import Stint
 from .install import Workspace
 from .scene import Scene
 from .web_app import ROUTES, TARGETS, App
-from .web_wire import PATIENCE, Caller, Relay, Response, Server, select_readable
+from .web_wire import (
+    PATIENCE,
+    Caller,
+    Relay,
+    Response,
+    StintConnection,
+    select_readable,
+)
 
 TABLE = ROOT / "client/testdata/middleware.toml"
 ORIGIN = {"Origin": "https://page.example"}
@@ -88,7 +95,7 @@ def wait_for(read: Callable[[], object], want: object, what: str) -> None:
 class Play(contextlib.ExitStack):
     """One case, in which the runner is the caller, the backend of the handlers, and the network to stint."""
 
-    def __init__(self, case: Case, app: App, server: Server, relay: Relay) -> None:
+    def __init__(self, case: Case, app: App, server: StintConnection, relay: Relay) -> None:
         super().__init__()
         self.case, self.app, self.server, self.ran = case, app, server, 0
         # Each connection counts as a handler. On 127.0.0.1, the port may be one that another test's client still redials.
@@ -249,12 +256,12 @@ def check_log(case: Case, app: App, log: str, phrases: list[str]) -> None:
         raise Failure("the log has other lines than the case's warnings")
 
 
-def reset(server: Server, table: dict[str, Any]) -> None:
+def reset(server: StintConnection, table: dict[str, Any]) -> None:
     for command in "DEBUG RESET", *table["setup"]:
         server.call(*command.split())
 
 
-def run_case(case: Case, table: dict[str, Any], app: App, stint: Path, server: Server, relay_port: int) -> str:
+def run_case(case: Case, table: dict[str, Any], app: App, stint: Path, server: StintConnection, relay_port: int) -> str:
     """Returns what is wrong, if anything."""
     reset(server, table)
     where, log = "the start", ""
@@ -280,14 +287,14 @@ def run_case(case: Case, table: dict[str, Any], app: App, stint: Path, server: S
     return ""
 
 
-def start_server(scene: Scene, stint: Path) -> Server:
+def start_server(scene: Scene, stint: Path) -> StintConnection:
     """Its clock stands still, so no quota renews and no lease expires."""
     server = Stint(scene, scene.directory, "--durability", "none", "--event-loops", "2", "--log-level", "error",
                    "--enable-debug-command", "--debug-clock", "1893501000000000000", binary=stint)
-    return scene.enter_context(Server(server.start().port))
+    return scene.enter_context(StintConnection(server.start().port))
 
 
-def start_sidecar(scene: Scene, stint: Path, upstream: Server) -> int:
+def start_sidecar(scene: Scene, stint: Path, upstream: StintConnection) -> int:
     return Stint(scene, scene.directory, "--upstream", f"127.0.0.1:{upstream.port}", "--log-level", "error", binary=stint).start().port
 
 

@@ -5,6 +5,7 @@ limiter; for an empty line, it lets its requests end and closes that limiter. It
 handler connects to the runner's backend, which thus counts the handlers, holds them, and plays the model of a stream.
 """
 
+import contextlib
 import json
 import shutil
 from pathlib import Path
@@ -90,5 +91,7 @@ class App:
         self.ask("")
 
     def ask(self, line: str) -> None:
-        if self.program.ask(line) != "done\n":
-            raise Failure(f"the app cannot {'be built' if line else 'close its limiter'}")
+        with contextlib.suppress(BrokenPipeError):
+            if self.program.ask(line) == "done\n":
+                return
+        raise Failure(f"the app cannot {'be built' if line else 'close its limiter'}")

@@ -26,7 +26,7 @@ def select_readable(sockets: Sequence[socket.socket], seconds: float) -> list[so
     return [each for each in sockets if each.fileno() in ready]
 
 
-class Server(Connection):
+class StintConnection(Connection):
     """The runner's own connection to stint."""
 
     def __init__(self, port: int) -> None:
