@@ -37,7 +37,7 @@ func TestABackupIsPipedIntoANewCluster(t *testing.T) {
 	backup, restore := in(source)+"backup -", in(g[1])+"restore - --wait 30s"
 	sh(backup+" | head -c 100000 | "+restore, 1, "truncated")
 	sh(restore+" < /dev/null", 1, "is empty")
-	sh(backup+" > /dev/zero", 1, "is a terminal") // a character device, as a terminal is
+	sh(backup+" > /dev/ptmx", 1, "is a terminal") // opens a new pseudo-terminal
 	sh(backup+" | "+restore, 0, "where it is in force")
 	g.AwaitServing()
 	for _, n := range g {
