@@ -231,7 +231,7 @@ func (s *system) unhealthy(n *harness.Node) string {
 		stepped := p.Name == "clock" && s.plan.stepsClocks()
 		// A rule may come before its policy, and the report outlasts recovery. The invariant orphaned judges each such miss.
 		missed := p.Name == "unknown_policy" && s.plan.piecemeal
-		unrecorded := p.Name == "usage_gap" && (!s.plan.calm || s.plan.stepsClocks()) // checkBudgetGaps judges each
+		unrecorded := p.Name == "usage_gap" && (!s.history.isCalm() || s.plan.stepsClocks()) // checkBudgetGaps judges each
 		if !gone && !stepped && !missed && !unrecorded {
 			return fmt.Sprintf("%s reports: %v", n.Name, p)
 		}
