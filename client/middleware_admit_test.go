@@ -52,7 +52,7 @@ func commandsOf(t *testing.T, f *fake, n int) string {
 func TestAdmitReachesTheFailureRule(t *testing.T) {
 	const (
 		check  = "CHECK ip k 1 key k 1 ID x TTL 2050ms"
-		claims = "; LIMIT ip k 0 FORCE ID x TTL 30000ms; LIMIT key k 0 FORCE ID x TTL 30000ms"
+		claims = "; LIMIT ip k 0 FORCE ID x TTL 600001ms; LIMIT key k 0 FORCE ID x TTL 600001ms"
 	)
 	ok, undecided, closed, spent := limitRow(1, "ok"), limitRow(1, "error"), limitRow(0, "closed"), limitRow(0, "quota")
 	denial, unknown := checkReply(429, "{}", spent, undecided), checkReply(503, `{"code":"outcome_unknown"}`, closed, undecided)
@@ -66,6 +66,7 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 		"allowed":                   {Open, twoLimits, checkReply(200, "", ok, ok), true, "ok", check},
 		"ordinary denial":           {Open, twoLimits, checkReply(429, "{}", ok, spent), false, "quota", check},
 		"denial after a charge":     {Open, twoLimits, checkReply(429, "{}", limitRow(1, "repeat"), spent), false, "quota", check + "; SETTLE ip:k x 0"},
+		"denial of a node's retry":  {Open, twoLimits, checkReply(429, `{"code":"outcome_unknown"}`, ok, spent), false, "quota", check + claims},
 		"denial without a quorum":   {Open, twoLimits, checkReply(503, "{}", undecided, closed), false, "closed", check},
 		"no quorum":                 {Closed, twoLimits, noQuorum, false, "closed", check},
 		"partly undecided, spent":   {Open, twoLimits, denial, false, "quota", check},

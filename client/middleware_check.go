@@ -2,10 +2,10 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/client/internal/admit"
@@ -14,6 +14,10 @@ import (
 
 // checkProbeInterval is how long the client stops sending CHECK after the server has denied the user that command.
 const checkProbeInterval = 10 * time.Second
+
+// outcomeUnknown is in the body of a denial after which the request may be charged. Searching for it is cheaper than
+// parsing each denial, and exact, because a JSON string cannot contain an unescaped quote.
+const outcomeUnknown = `"code":"outcome_unknown"`
 
 // sendAdmission sends a middleware's requests as CHECK, which renders the HTTP response, and still enforces the limits
 // that work if others cannot be decided. A user without that permission gets the given command, LIMIT or LIMITALL. id is
@@ -113,11 +117,7 @@ func (o *outcome) decodeCHECK() error {
 		allowed, firstDenied = int64(0), int64(slices.IndexFunc(o.rows, rowDenies))
 	}
 	copy(fields, []any{allowed, firstDenied, fields[3], fields[4]}) // in place, which saves an allowed request four allocations
-	if status == http.StatusServiceUnavailable {
-		var problem struct{ Code string }
-		_ = json.Unmarshal([]byte(o.response.Body), &problem) // the request is denied even if the body is malformed
-		o.unknown = o.unknown || problem.Code == "outcome_unknown"
-	}
+	o.unknown = o.unknown || strings.Contains(o.response.Body, outcomeUnknown)
 	return nil
 }
 

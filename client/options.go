@@ -67,7 +67,7 @@ type Options struct {
 	// A check can be charged although it ends in an error or a denial. The client cancels such a charge in the
 	// background, unless the check used Force or your own ID. After a lost reply, later attempts ask for a TTL of
 	// at least 10 minutes, because a frozen node applies the lost attempt whenever it resumes. A check with your
-	// own ID keeps its TTL.
+	// own ID keeps its TTL, unless a node resends it under a calendar quota.
 	//
 	// Renew, Release, Refund, Usage, Peek and the calls for overrides are retried too, except for an Override with
 	// a raise such as x10.

@@ -55,6 +55,10 @@ func (c *Client) cancelInBackground(b settlementSet) {
 	}
 	pending, _ := c.beginSettlement(&b) // mode Local may have no receipt to cancel
 	for _, s := range pending {
+		// The claim must block an attempt that a frozen node applies when it resumes, however short the check's TTL.
+		if until := s.reservedAt.Add(resentTTL); s.state == stateUncertain && s.expiry.latest.Before(until) {
+			s.expiry.latest = until
+		}
 		c.queue.add(s)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestACheckUnderRetryIsCancelledIfItMayBeCharged(t *testing.T) {
-	const claim = "LIMIT p k 0 FORCE ID x TTL 30000ms; SETTLE p:k x 0"
+	const claim = "LIMIT p k 0 FORCE ID x TTL 600001ms; SETTLE p:k x 0"
 	limit := func(options ...Option) func(*testing.T, *Client) {
 		return func(t *testing.T, c *Client) { _, _ = c.Limit(t.Context(), "p", "k", options...) }
 	}

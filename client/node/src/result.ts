@@ -155,9 +155,9 @@ export function isUndecided({ reason }: Result): boolean {
   return reason === "open" || reason === "closed";
 }
 
-/** Reports whether a failure mode has denied the request because the node lost its leader's reply. */
-export function isOutcomeUnknown({ status, body }: Result): boolean {
-  return status === 503 && (JSON.parse(body || "{}") as { code?: string }).code === "outcome_unknown";
+/** Reports whether a denied request may be charged, because the node lost a reply. A search is cheaper than parsing each denial. */
+export function isOutcomeUnknown({ body }: Result): boolean {
+  return body.includes('"code":"outcome_unknown"');
 }
 
 /** Reports whether a reason comes from an override, which a node knows without a quorum. */

@@ -409,6 +409,7 @@ for (const [name, reply, want] of [
   ["full memory", FULL, SETTLES],
   ["a lost shard", SHARD_LOST, CLAIMS],
   ["a denial after a lost reply", denial(503, [row("closed", 0), row("error")], "outcome_unknown"), CLAIMS],
+  ["a denial of a node's retry", denial(429, [row("ok"), row("quota", 0)], "outcome_unknown"), CLAIMS],
   ["a denial after a charge", denial(429, [row("repeat"), row("quota", 0)]), [SETTLES[0]]],
   ["an ordinary denial", denial(429, [row("ok"), row("quota", 0)]), []],
   ["a denial without a quorum", denial(503, [row("closed", 0), row("error", 1, null)]), []],
@@ -430,6 +431,16 @@ for (const [name, reply, want] of [
     });
   }
 }
+
+test("a receipt in the denial of a node's retry is no reuse of the caller's ID", async (t) => {
+  const replies = { check: denial(429, [row("repeat"), row("quota", 0)], "outcome_unknown"), limit: row("ok").slice(1), settle: 1 };
+  const a = await startNode(t, ([name]) => replies[name]);
+  const { limiter, pass } = setUp(t, [a], { timeoutMs: 500 });
+  const outcome = watch(limiter.reserve(BOTH, { id: "mine" }, assert.fail));
+  await pass(1000);
+  assert.equal(outcome.error?.name, "Denied");
+  assert.deepEqual(cancellations(a).filter((command) => command.includes("FORCE")), CLAIMS.slice(0, 2));
+});
 
 test("nothing is cancelled without an ID, or after full memory with one limit", async (t) => {
   const a = await startChecking(t, FULL);

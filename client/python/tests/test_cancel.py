@@ -27,8 +27,8 @@ def lose(call: Call) -> stint.Unavailable:
     return stint.Unavailable("INDETERMINATE")
 
 
-def unavailable(*rows: list[Any], **problem: str) -> list[Any]:
-    return [503, [], json.dumps(problem).encode(), 1000, list(rows)]
+def denial(status: int, *rows: list[Any], **problem: str) -> list[Any]:
+    return [status, [], json.dumps(problem, separators=(",", ":")).encode(), 1000, list(rows)]
 
 
 def scripted(check: object, **replies: object) -> Scripted:
@@ -74,10 +74,11 @@ async def by_closed_middleware(limiter: Scripted) -> None:
     [
         pytest.param(stint.OutOfMemory(), SETTLES, id="full memory"),
         pytest.param(lose, CLAIMS, id="lost reply or shard"),
-        pytest.param(unavailable(CLOSED, ERROR, code="outcome_unknown"), CLAIMS, id="denial after a lost reply"),
+        pytest.param(denial(503, CLOSED, ERROR, code="outcome_unknown"), CLAIMS, id="denial after a lost reply"),
+        pytest.param(denial(429, row(), row(0), code="outcome_unknown"), CLAIMS, id="denial of a node's retry"),
         pytest.param(decision(row(reason=b"repeat"), row(0)), SETTLES[:1], id="denial after a charge"),
         pytest.param(decision(row(), row(0)), [], id="ordinary denial"),
-        pytest.param(unavailable(CLOSED, [*ERROR, None]), [], id="denial without a quorum"),
+        pytest.param(denial(503, CLOSED, [*ERROR, None]), [], id="denial without a quorum"),
         pytest.param(stint.Unavailable("CLUSTERDOWN"), [], id="no quorum"),
     ],
 )
@@ -125,7 +126,7 @@ async def test_a_claim_that_conflicts_is_followed_by_settle(settle: int, want: A
 
 
 async def test_a_limit_in_mode_error_does_not_hide_the_limit_that_denied() -> None:
-    result = await scripted(unavailable(ERROR, CLOSED)).limit(BOTH)
+    result = await scripted(denial(503, ERROR, CLOSED)).limit(BOTH)
     assert (result.allowed, result.reason, result.limits[0].reason) == (False, "closed", "error")
 
 

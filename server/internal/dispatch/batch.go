@@ -43,8 +43,8 @@ type failureNote uint8
 
 const (
 	noteShardLost failureNote = iota + 1 // a shard is down; nothing was charged, and other shards may still decide some of the request's limits
-	noteReplyLost                        // a failure mode denied the request, although the store may have charged it
-	noteResent                           // a retry decided the request, and may have found the receipts of the first attempt
+	noteReplyLost                        // a failure mode or a retry denied the request, but the store may have charged it, or may yet
+	noteResent                           // a retry has not denied the request, and may have found the receipts of the first attempt
 )
 
 // NewBatch makes an empty batch.

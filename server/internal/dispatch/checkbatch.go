@@ -247,6 +247,7 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	} else {
 		r = q.decideAfterPartialFailure(parsed, cause)
 	}
+	q.reportLostReply(&r)
 	c.batch.Unsynced = c.batch.Unsynced || q.batch.Unsynced
 	c.charged = c.charged || r.Allowed || r.isChargedButNotAllowed() || (r.cause != nil && r.cause.outcomeUnknown)
 	if r.failed || r.isInvalid() {

@@ -72,6 +72,7 @@ func (a *Asker) Check(limits []Limit, t Terms) (d answer.Decision, granted []int
 	q := newQuery(a, 0)
 	defer q.free()
 	r := q.decideCheck(q.buildCheck(limits, t))
+	q.reportLostReply(&r)
 	if err := checkLeasesNotRepeats(limits, &r.Decision); err != nil {
 		return d, nil, err
 	}

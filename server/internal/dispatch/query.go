@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ type query struct {
 	db    uint8
 
 	leftReceipts bool // an earlier, failed attempt may have stored receipts
+	lostReply    bool // a retry was denied, but the first attempt may still be charged
 	usedShare    bool // a fallback may have charged a local share
 
 	check check.Check // reused by buildCheck
@@ -40,7 +42,7 @@ var queries = sync.Pool{New: func() any { return &query{batch: NewBatch()} }}
 func newQuery(a *Asker, db uint8) *query {
 	q := queries.Get().(*query)
 	q.asker, q.db, q.text = a, db, q.text[:0]
-	q.leftReceipts, q.usedShare = false, false
+	q.leftReceipts, q.lostReply, q.usedShare = false, false, false
 	q.batch.DefersSync, q.batch.Unsynced = false, false
 	if q.finder.Table != a.Table {
 		q.finder = command.Finder{Table: a.Table}
@@ -110,9 +112,20 @@ func (q *query) sendTimedBatch() resp.Cursor {
 	q.asker.Ask(q.batch)
 	q.reportDuration(begun)
 	for _, note := range q.batch.notes {
-		q.leftReceipts = q.leftReceipts || note == noteResent
+		q.leftReceipts = q.leftReceipts || note != noteShardLost
+		q.lostReply = q.lostReply || note == noteReplyLost
 	}
 	return resp.NewCursor(q.batch.Out)
+}
+
+// errLostReply is the cause of a denial by a retry, whose first attempt may still be charged.
+var errLostReply = parseError(command.ErrIndeterminate("the reply was lost, and the retry was denied"))
+
+// reportLostReply makes the cause of a valid check's result say if an attempt of the query may still be charged.
+func (q *query) reportLostReply(r *result) {
+	if q.lostReply && !r.isInvalid() {
+		r.cause = cmp.Or(r.cause, errLostReply).withUnknownOutcome(true)
+	}
 }
 
 // epoch is the origin for timing batches. time.Since reads one clock, whereas time.Now reads two.

@@ -92,7 +92,7 @@ func (r resender) resendUnknown(b *Batch, sent time.Time) {
 func (r resender) sendAttempt(retry, b *Batch, requests []retryableRequest, replies [][]byte) (left []retryableRequest) {
 	retry.Requests, retry.Out = retry.Requests[:0], nil // do not reuse Out: replies still points into it
 	for _, q := range requests {
-		retry.Requests = append(retry.Requests, b.Requests[q.index])
+		retry.Requests = append(retry.Requests, r.withLastingReceipts(b.Requests[q.index]))
 	}
 	dispatcher{r.asker, retry}.submit("")
 	if retry.Outcome != store.Decided {
@@ -101,9 +101,9 @@ func (r resender) sendAttempt(retry, b *Batch, requests []retryableRequest, repl
 	for k, reply := range retry.splitReplies() {
 		if check.OutcomeOf(reply) != store.Decided {
 			left = append(left, requests[k])
-		} else if len(reply) > 0 && reply[0] != '-' {
+		} else if note, ok := r.judgeReply(b, requests[k].index, reply); ok {
 			replies[requests[k].index] = reply
-			b.noteFailure(requests[k].index, noteResent)
+			b.noteFailure(requests[k].index, note)
 			r.asker.Resent.Add(1)
 		}
 	}

@@ -45,7 +45,8 @@ func (f *faulty) Run(b *store.Batch) bool {
 }
 
 func newFaulty(t *testing.T) *faulty {
-	f := &faulty{node: newNode(t, policy.FailOpen, "POLICY SET p fixed-window 9 1h", "LIMIT p other 1 ID old", "POLICY SET q calendar-window 9 day")}
+	f := &faulty{node: newNode(t, policy.FailOpen, "POLICY SET p fixed-window 9 1h", "LIMIT p other 1 ID old", "POLICY SET q calendar-window 9 day",
+		"OVERRIDE SET q banned BLOCK", "POLICY SET jobs concurrency 1 1m", "ACQUIRE full 1 1m")}
 	f.Asker.Store, f.Partial, f.Timeout, f.cut = f, true, 500*time.Millisecond, false
 	return f
 }
@@ -85,6 +86,12 @@ func TestRequestsWithIDsAreSentAgain(t *testing.T) {
 		"without an ID":                {"LIMIT p k 2", "l d", "INDETERMINATE", 2, 0},
 		"the receipt may expire":       {check + " TTL 900ms", "l d", "INDETERMINATE", 2, 0},
 		"only while it lives":          {check + " TTL 2s", "l n", "INDETERMINATE", 2, time.Second + resendPause},
+		"denied by a rate limit":       {"LIMIT p k 10 ID a;LIMITALL p k 10 ID b", "uu dd", "quota quota", 0, 0},
+		"denied by a quota":            {"LIMIT q k 10 ID a;LIMITALL p k 10 ID b q k 1 ID b", "uu dd", "INDETERMINATE INDETERMINATE", 0, 0},
+		"denied a lease":               {"ACQUIRE full 1 1m ID a;LIMIT jobs k 2 ID a", "uu dd", "INDETERMINATE INDETERMINATE", 0, 0},
+		"denied as a peek":             {"LIMIT q k 10 PEEK ID a", "u d", "quota", 0, 0},
+		"denied by a block":            {"LIMIT q banned ID a;LIMITALL q k 10 ID a q banned 1 ID a", "uu dd", "blocked blocked", 0, 0},
+		"allowed no units":             {"LIMIT q k 0 ATMOST ID a", "u d", "ok", 0, 0},
 		"among others":                 {"LIMIT p k;" + check + ";LIMIT p k;LIMIT p k ID b", "dluu d", "ok repeat INDETERMINATE ok", 4, 0},
 		"beside one that was refused":  {check + ";LIMIT p j", "ln d", "repeat open", 2, 0},
 		"a grant":                      {"GRANT q k 5 ID a", "u d", "1", 0, 0},

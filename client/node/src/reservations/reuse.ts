@@ -6,7 +6,7 @@ import { Call } from "../connection/call.js";
 import { errorKind } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
 import { InvalidRequest, isTransient, OutOfMemory } from "../errors.js";
-import { isFailureModeReason, type Limit, type Limits, parseCheck, parsePeek, type Result } from "../result.js";
+import { isFailureModeReason, isOutcomeUnknown, type Limit, type Limits, parseCheck, parsePeek, type Result } from "../result.js";
 
 const MAX_ID = 128;
 
@@ -35,7 +35,8 @@ export async function checkWithGivenId(transport: Transport, backlog: Backlog, c
   }
   // During a partial outage, a denial also reports `repeat` for the limits that this check has charged.
   const partial = !result.allowed && result.limits.some(({ reason }) => isFailureModeReason(reason));
-  if (!call.uncertain && !partial && result.limits.some(({ reason }) => reason === "repeat")) {
+  const wasResent = call.uncertain || isOutcomeUnknown(result);
+  if (!wasResent && !partial && result.limits.some(({ reason }) => reason === "repeat")) {
     // Another attempt used this ID between the lookup and the check. Leases may belong to that attempt, so they are not released.
     const isOurs = result.limits.map(({ reason, lease }) => reason !== "repeat" && lease === undefined);
     cancelCheck(backlog, call, limits.filter((_, i) => isOurs[i]), { ...result, limits: result.limits.filter((_, i) => isOurs[i]) });

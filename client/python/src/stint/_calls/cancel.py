@@ -1,6 +1,5 @@
 """Refunds, by request ID, any charges left by a check whose request does not run."""
 
-import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -17,7 +16,7 @@ def may_be_applied(call: Call, outcome: Result | BaseException) -> bool:
     if call.uncertain:
         return True
     if isinstance(outcome, Result):  # the node may have lost its leader's reply
-        return outcome.status == 503 and json.loads(outcome._body or b"{}").get("code") == "outcome_unknown"
+        return b'"code":"outcome_unknown"' in outcome._body  # cheaper than parsing each denial
     # A thread that is interrupted may leave its call in the queue.
     return not isinstance(outcome, StintError) and (call.sent_at is not None or not call.waiter.done())
 
