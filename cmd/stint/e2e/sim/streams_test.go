@@ -12,7 +12,7 @@ import (
 // and never settles. Its TTL ends while the faults go on, and some leader must then settle the report, exactly once.
 
 const (
-	streamTTL       = 2 * time.Second
+	streamTTL       = time.Second // too short for a node to resend the check, which would raise it to 10 minutes
 	settledByReport = "settled by a report"
 )
 
