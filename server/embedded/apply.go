@@ -62,8 +62,8 @@ type ChangeResult struct {
 	Differences []Difference
 	Warnings    []string
 
-	// NeedsConfirmation means that the change is rejected unless Change.Confirmed is set. Either a Difference
-	// requires confirmation, or a file looks truncated: it equals the current file minus its last lines.
+	// NeedsConfirmation means that the change is rejected unless Change.Confirmed is set, because a Difference
+	// requires confirmation.
 	NeedsConfirmation bool
 
 	// Behind names the nodes that have not confirmed the new revision. They enforce it once they catch up.

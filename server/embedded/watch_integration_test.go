@@ -61,11 +61,7 @@ func TestWatchKeepsTheStateOfABadFile(t *testing.T) {
 					t.Fatalf("%s: the state has changed, the policy is %q\n%s", option, got, &w.log)
 				}
 			}
-			bad := []string{"", " \n", "# generated: do not edit\n", string(good[:len(good)-2])}
-			if option == "envoy-rules" {
-				bad = append(bad, "domain: other\n# descriptors:\n")
-			}
-			for _, text := range bad {
+			for _, text := range []string{"", " \n", "# generated: do not edit\n"} {
 				w.edit(path, text)
 				kept()
 			}
@@ -75,7 +71,7 @@ func TestWatchKeepsTheStateOfABadFile(t *testing.T) {
 			w.edit(path, string(good))
 			w.wantFailing()
 		}
-		if log := w.log.String(); strings.Contains(log, "SIGHUP") || strings.Count(log, "level=ERROR") != 5*5+1 {
+		if log := w.log.String(); strings.Contains(log, "SIGHUP") || strings.Count(log, "level=ERROR") != 5*4 {
 			t.Errorf("want one error for each bad file:\n%s", log)
 		}
 	})

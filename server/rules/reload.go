@@ -1,11 +1,8 @@
 package rules
 
 import (
-	"errors"
 	"log/slog"
 	"os"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -79,9 +76,6 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
-	if last := l.Loaded(); err == nil && last != nil {
-		err = rejectDomainOnlyFile(last, p)
-	}
 	if err != nil {
 		return err
 	}
@@ -95,22 +89,6 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	logWarnings(l.log, p.Warnings())
 	return nil
 }
-
-// rejectDomainOnlyFile returns an error if an Envoy file contains only its domain, unless that was already so at
-// the previous load. Such a file is valid, as in envoyproxy/ratelimit, but a half-written file looks the same.
-func rejectDomainOnlyFile(before, now *Parsed) error {
-	bare := func(w Warning) bool { return strings.HasPrefix(w.Text, "the file has no descriptors") }
-	for _, w := range now.Warnings() {
-		if bare(w) && !slices.ContainsFunc(before.Warnings(), func(old Warning) bool { return bare(old) && old.File == w.File }) {
-			return errors.New(w.File + ": " + w.Text)
-		}
-	}
-	return nil
-}
-
-// CheckLastLine returns an error if a file whose predecessor is unknown may be cut off in its last line. The file is
-// compared with a complete line.
-func CheckLastLine(name string, text []byte) error { return watch.CutOf([]byte("\n"), text).Err(name) }
 
 // Rules returns the rules in use.
 func (l *Live[T]) Rules() T { return l.rulesForRequest().rules }

@@ -25,7 +25,7 @@ type Attempt struct {
 	unchanged func() bool
 }
 
-// Confirm returns an error if the files have changed since they were found complete. Load must call Confirm before
+// Confirm returns an error if the files have changed since the attempt began. Load must call Confirm before
 // it applies the files, and return Confirm's error. For the watcher, which tries again, that error does not count
 // as a failed reload.
 func (a Attempt) Confirm() error {

@@ -44,8 +44,7 @@ type File struct {
 }
 
 // New returns a File, and must be called before the file is first read. It records the content, so that no change
-// after that first read is missed, and so that a reload can tell whether the file was cut short. report is called
-// with the result of every reload except failed retries.
+// after that first read is missed. report is called with the result of every reload except failed retries.
 func New(s Source, watched bool, log *slog.Logger, report func(context.Context, Result)) *File {
 	if s.Paths == nil {
 		s.Paths = func() []string { return []string{s.Path} }
@@ -53,8 +52,8 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 	f := &File{Source: s, log: log, report: report, busy: make(chan struct{}, 1)}
 	f.loaded.Store(time.Now().UnixNano())
 	f.failure.Store(new(error))
-	first := takeSnapshot(s.Paths(), nil)
-	f.pollState = pollState{seen: first, good: first, tried: first}
+	first := takeSnapshot(s.Paths())
+	f.pollState = pollState{seen: first, tried: first}
 	if !watched {
 		return f
 	}
@@ -73,10 +72,7 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 func (f *File) Opened() { f.stale = f.watched && !f.isUnchangedOnDisk() }
 
 // Rejected must be called after Opened if the first read failed and the server starts anyway.
-func (f *File) Rejected(err error) {
-	f.good = nil
-	f.failure.Store(&err)
-}
+func (f *File) Rejected(err error) { f.failure.Store(&err) }
 
 // Changing reports whether a watched file's content has changed since the last load attempt. It first waits for any
 // reload that is under way.
@@ -85,7 +81,7 @@ func (f *File) Changing(ctx context.Context) bool {
 		return false
 	}
 	defer f.unlock()
-	return !takeSnapshot(f.Paths(), f.seen).sameContent(f.tried)
+	return !takeSnapshot(f.Paths()).sameContent(f.tried)
 }
 
 // Err returns the error of the last reload, or nil.
@@ -96,24 +92,14 @@ func (f *File) State() (loaded time.Time, failing bool) {
 	return time.Unix(0, f.loaded.Load()), f.Err() != nil
 }
 
-// Reload loads the file on request: changed or not, unless it looks half-written. It waits for a reload of the
-// same file that is under way.
+// Reload loads the file on request, changed or not. It waits for a reload of the same file that is under way.
 func (f *File) Reload(ctx context.Context, trigger Trigger) error {
 	if err := f.lock(ctx); err != nil {
 		return err
 	}
 	defer f.unlock()
 	f.refreshSnapshot()
-	return f.loadIfComplete(ctx, Attempt{Trigger: trigger, unchanged: f.isUnchangedOnDisk})
-}
-
-// loadIfComplete loads the files in f.seen, unless one of them looks half-written. The caller holds the lock.
-func (f *File) loadIfComplete(ctx context.Context, a Attempt) error {
-	if err := f.seen.checkComplete(f.good); err != nil {
-		f.rejectChange(ctx, a, err)
-		return err
-	}
-	return f.attemptLoad(ctx, a, f.Load)
+	return f.attemptLoad(ctx, Attempt{Trigger: trigger, unchanged: f.isUnchangedOnDisk}, f.Load)
 }
 
 // attemptLoad calls load, and records and reports the result. Every reload goes through it. The caller holds the
@@ -123,7 +109,7 @@ func (f *File) attemptLoad(ctx context.Context, a Attempt, load func(context.Con
 	if a.isAbandoned(err) {
 		return err
 	}
-	f.recordAttempt(a, err)
+	f.recordAttempt(a)
 	if err == nil {
 		f.loaded.Store(time.Now().UnixNano())
 	}

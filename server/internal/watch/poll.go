@@ -24,7 +24,6 @@ type pollState struct {
 	since     time.Time // when the current content was first observed
 	unsettled time.Time // when the content began to change; zero: it has settled
 
-	good  snapshot // the snapshot of the last successful load
 	tried snapshot // the snapshot of the last load attempt
 	stale bool     // a write raced with the last attempt, so the content that it read is unknown
 
@@ -68,7 +67,7 @@ func (f *File) poll(ctx context.Context) {
 	case f.stale || !f.seen.sameContent(f.tried):
 	case f.Err() == nil:
 		return
-	case now.Before(f.retryAt) && f.seen.sameInodesAndModTimes(f.tried): // wait for the backoff, unless the file was touched or replaced: a rename shows that the content is complete
+	case now.Before(f.retryAt):
 		return
 	default:
 		a.Retry = true
@@ -76,7 +75,7 @@ func (f *File) poll(ctx context.Context) {
 	if err := f.seen.checkRegular(); err != nil {
 		f.rejectChange(ctx, a, err)
 	} else {
-		_ = f.loadIfComplete(ctx, a)
+		_ = f.attemptLoad(ctx, a, f.Load)
 	}
 }
 
@@ -90,7 +89,7 @@ func (f *File) rejectChange(ctx context.Context, a Attempt, reason error) {
 
 // refreshSnapshot rereads the files into f.seen, and restarts the settle timer if their content has changed.
 func (f *File) refreshSnapshot() {
-	now := takeSnapshot(f.Paths(), f.seen)
+	now := takeSnapshot(f.Paths())
 	if !now.sameContent(f.seen) {
 		f.since = time.Now()
 		if f.unsettled.IsZero() {
@@ -102,16 +101,13 @@ func (f *File) refreshSnapshot() {
 
 // isUnchangedOnDisk reports whether the files have not been written since f.seen was taken.
 func (f *File) isUnchangedOnDisk() bool {
-	now := takeSnapshot(f.Paths(), nil)
+	now := takeSnapshot(f.Paths())
 	return now.sameContent(f.seen) && now.sameInodesAndModTimes(f.seen)
 }
 
-// recordAttempt records the outcome of loading f.seen, and computes the retry backoff.
-func (f *File) recordAttempt(a Attempt, err error) {
+// recordAttempt records that f.seen has been tried, and computes the retry backoff.
+func (f *File) recordAttempt(a Attempt) {
 	f.tried, f.stale = f.seen, !f.isUnchangedOnDisk()
-	if err == nil {
-		f.good = f.seen
-	}
 	if !a.Retry {
 		f.backoff = 0
 	}

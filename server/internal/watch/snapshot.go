@@ -3,6 +3,7 @@ package watch
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -22,27 +23,17 @@ type entry struct {
 	path string
 	data []byte
 	info fs.FileInfo // nil if err is set
-	born int64       // see birthTime
 	err  error       // unwrapped from fs.PathError, so that it can be compared with ==
-
-	// replaced means that the content arrived in a new inode, as after a rename. A file that was deleted and
-	// rewritten between two polls can look the same.
-	replaced bool
 }
 
-// takeSnapshot reads the files. previous is the preceding snapshot, or nil.
-func takeSnapshot(paths []string, previous snapshot) snapshot {
-	s, before := make(snapshot, len(paths)), previous.byPath()
+// takeSnapshot reads the files.
+func takeSnapshot(paths []string) snapshot {
+	s := make(snapshot, len(paths))
 	for i, path := range paths {
 		e := entry{path: path}
-		e.data, e.info, e.born, e.err = readRegularFile(path)
-		if e.err != nil {
-			if cause := new(fs.PathError); errors.As(e.err, &cause) {
-				e.err = cause.Err
-			}
-		} else if old := before[path]; old.info != nil {
-			sameInode := os.SameFile(old.info, e.info) && old.born == e.born // a new file may reuse a freed inode number
-			e.replaced = !sameInode || (old.replaced && bytes.Equal(old.data, e.data))
+		e.data, e.info, e.err = readRegularFile(path)
+		if cause, ok := errors.AsType[*fs.PathError](e.err); ok {
+			e.err = cause.Err
 		}
 		s[i] = e
 	}
@@ -51,36 +42,38 @@ func takeSnapshot(paths []string, previous snapshot) snapshot {
 
 // readRegularFile reads up to maxBytes of a regular file. It rejects pipes and terminals without blocking or
 // consuming their input.
-func readRegularFile(path string) (data []byte, info fs.FileInfo, born int64, err error) {
+func readRegularFile(path string) (data []byte, info fs.FileInfo, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, nil, 0, errNotRegular // do not open the file: opening a FIFO would unblock its writer
+		return nil, nil, errNotRegular // do not open the file: opening a FIFO would unblock its writer
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, nil, 0, err
+		return nil, nil, err
 	}
 	defer f.Close()
 	info, err = f.Stat()
 	if err != nil {
-		return nil, nil, 0, err
+		return nil, nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, nil, 0, errNotRegular
+		return nil, nil, errNotRegular
 	}
 	data = make([]byte, min(info.Size(), maxBytes))
 	n, err := f.ReadAt(data, 0) // ReadAt leaves the offset unchanged; on some systems /dev/stdin shares it with the next reader
 	if err != nil && err != io.EOF {
-		return nil, nil, 0, err
+		return nil, nil, err
 	}
-	return data[:n], info, birthTime(f), nil
+	return data[:n], info, nil
 }
 
-func (s snapshot) byPath() map[string]entry {
-	m := make(map[string]entry, len(s))
+// checkRegular returns an error if a file is not regular, because it would block the watcher's call of Load.
+func (s snapshot) checkRegular() error {
 	for _, e := range s {
-		m[e.path] = e
+		if e.err == errNotRegular {
+			return fmt.Errorf("%s: %w", e.path, e.err)
+		}
 	}
-	return m
+	return nil
 }
 
 func (s snapshot) sameContent(other snapshot) bool {

@@ -49,7 +49,7 @@ func newRig(t *testing.T, path string) *rig {
 	r.File = New(Source{Option: "x", Path: path, Load: r.load}, true, slog.New(slog.NewTextHandler(r, nil)), func(_ context.Context, result Result) {
 		r.locked(func() { r.results = append(r.results, result) })
 	})
-	r.inUse = string(takeSnapshot([]string{path}, nil)[0].data)
+	r.inUse = string(takeSnapshot([]string{path})[0].data)
 	return r
 }
 
@@ -205,17 +205,8 @@ func TestAChangeBeforeTheFirstPollIsNotMissed(t *testing.T) {
 func TestABadFileFailsOnceAndRecovers(t *testing.T) {
 	const old = "a: 100\nb: 200\n"
 	for name, spoil := range map[string]func(*rig){
-		"empty":            func(r *rig) { r.edit("") },
-		"missing":          func(r *rig) { must(r, os.Remove(r.Path)) },
-		"cut in a line":    func(r *rig) { r.edit("a: 100\nb: 2") },
-		"cut after a line": func(r *rig) { r.edit("a: 100\n") },
-		"new and cut":      func(r *rig) { r.edit("a: 5") },
-		"cut and renamed":  func(r *rig) { r.rename("a: 10") },
-		"recreated and cut": func(r *rig) {
-			must(r, os.Remove(r.Path))
-			r.pass(pollInterval)
-			r.edit("a: 100\n")
-		},
+		"empty":   func(r *rig) { r.edit("") },
+		"missing": func(r *rig) { must(r, os.Remove(r.Path)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -233,41 +224,20 @@ func TestABadFileFailsOnceAndRecovers(t *testing.T) {
 	}
 }
 
-func TestNoPrefixOfARewriteIsLoadedUnlessItIsComplete(t *testing.T) {
-	const old = "policies:\r\n  a: 100\n\n  b: 200\n"
-	check := func(old, now string, replaced bool) error {
-		return snapshot{{data: []byte(now), replaced: replaced}}.checkComplete(snapshot{{data: []byte(old)}})
-	}
-	for n := 1; n < len(old)-1; n++ {
-		if check(old, old[:n], false) == nil {
-			t.Errorf("%q is accepted", old[:n])
-		}
-	}
-	for _, x := range []struct {
-		old, now string
-		replaced bool
-	}{
-		{"a\n", "a", false}, {"a\n\n# note\n", "a\n", false}, {"a", "b", false}, {"a\nb\n", "b\n", false},
-		{"a\nb\n", "a\n", true}, {"a\nb", "a", true}, {"a\n", "b", true}, {"ab", "a\n", false}, {"a\n", `{"b": 1}`, false},
-		{"x\n-----END CERTIFICATE-----\n", "y\n-----END CERTIFICATE-----", false},
-	} {
-		if why := check(x.old, x.now, x.replaced); why != nil {
-			t.Errorf("%+v: %s", x, why)
-		}
-	}
-}
-
-func TestAShorterFileCanBeConfirmed(t *testing.T) {
-	for want, confirm := range map[string]func(*rig){
-		"a\n":    func(r *rig) { r.rename("a\n") },
-		"a\n#\n": func(r *rig) { r.edit("a\n#\n") },
-	} {
+// Editors write in place, and some leave out the final newline.
+func TestAShorterFileIsLoaded(t *testing.T) {
+	const old = "a: 100\nb: 200\n"
+	for _, edited := range []string{"a: 100\n", "a: 100\nb: 2", "a: 5"} {
 		synctest.Test(t, func(t *testing.T) {
-			r := watched(t, "a\nb\n")
-			r.edit("a\n")
-			r.after(time.Minute, "a\nb\n", true, 1)
-			confirm(r)
-			r.after(promise, want, false, 1)
+			r := watched(t, old)
+			r.edit(edited)
+			r.after(settleTime, old, false, 0)
+			r.after(promise, edited, false, 0)
+
+			r = watched(t, old)
+			r.edit(edited)
+			must(t, r.Reload(t.Context(), Signal))
+			r.after(0, edited, false, 0)
 		})
 	}
 }
@@ -290,26 +260,13 @@ func TestARequestIsNotRepeated(t *testing.T) {
 	})
 }
 
-func TestARequestRejectsAHalfWrittenFile(t *testing.T) {
-	const old = "a: 100\nb: 200\n"
-	for _, isWatched := range []bool{false, true} {
-		r := &rig{T: t, inUse: old}
-		path := filepath.Join(t.TempDir(), "file")
-		write(t, path, old)
-		r.File = New(Source{Path: path, Load: r.load}, isWatched, slog.New(slog.DiscardHandler), func(context.Context, Result) {})
-		for _, cut := range []string{"a: 100\nb: 2", "a: 5", "a: 100\n", "a: 100\n"} {
-			r.edit(cut)
-			if err := r.Reload(t.Context(), Signal); err == nil || !strings.Contains(err.Error(), "If it is complete") || r.inUse != old {
-				t.Fatalf("%q: %v, and %q is in use", cut, err, r.inUse)
-			}
-		}
-		r.rename("a: 100\n")
-		must(t, r.Reload(t.Context(), Signal))
-
-		r.onLoad(func(context.Context) error { return os.WriteFile(path, []byte("a: 1"), 0o600) })
-		if err := r.Reload(t.Context(), Signal); err != errChanged {
-			t.Errorf("a write during the reload: %v", err)
-		}
+func TestAWriterDuringARequestFailsIt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	write(t, path, "old\n")
+	r := newRig(t, path)
+	r.onLoad(func(context.Context) error { return os.WriteFile(path, []byte("newer\n"), 0o600) })
+	if err := r.Reload(t.Context(), Signal); err != errChanged {
+		t.Errorf("a write during the reload: %v", err)
 	}
 }
 

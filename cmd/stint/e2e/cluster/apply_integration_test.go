@@ -86,9 +86,6 @@ func TestBadFilesChangeNothing(t *testing.T) {
 			"user app on nopass\n":             "a file for --aclfile",
 			"policies:\n  a: {x: 1}\n  b: 2\n": "\nstint: " + filepath.Join(s.dir, "bad.yaml:3:"),
 			good + strings.Repeat("#", 4<<20):  "larger than 4 MiB",
-			good[:strings.Index(good, "00")]:   "cut off within a line",
-			envoy[:len(envoy)-2]:               "cut off within a line",
-			strings.TrimSpace(apiPolicy(20)):   "does not end with a newline",
 		} {
 			s.want(1, want, "apply", "--yes", s.file("bad.yaml", text))
 		}

@@ -212,7 +212,6 @@ func TestApplyJoinsFilesOfPolicies(t *testing.T) {
 			"policies:\n  b: 1\n  c: 2\n": "\nstint: " + filepath.Join(s.dir, "bad.yaml:3:"),
 			"policies:\n  b: {x: 1}\n":    "bad.yaml:2:7: unknown key",
 			"policies:\n":                 "bad.yaml:1:1: policies has no value",
-			"policies:\n  b:\n    rate: 1/d\n    capacity: 10": "bad.yaml looks half-written",
 		} {
 			s.want(1, want, "apply", "--yes", s.file("bad.yaml", text), api, login)
 		}
@@ -223,5 +222,18 @@ func TestApplyJoinsFilesOfPolicies(t *testing.T) {
 		s.want(0, "Revision 2", "apply", "--yes", login, s.file("next.yaml", apiPolicy(20)))
 		s.want(0, "Revision 3", "config", "rollback", "--yes")
 		wantCapacity(t, 10, s.node)
+	})
+}
+
+func TestApplyTakesAShortenedFile(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := singleShell(b)
+		s.want(0, "Revision 1", "apply", s.file("api.yaml", apiPolicy(1000)+"    shadow: true\n"))
+		s.want(0, "Revision 2", "apply", s.file("api.yaml", apiPolicy(1000)))
+		s.want(0, "Revision 3", "apply", s.file("api.yaml", strings.TrimSpace(apiPolicy(10))))
+		wantCapacity(t, 10, s.node)
+		login := s.file("login.yaml", "policies:\n"+strings.TrimRight(loginPolicy, "\n"))
+		s.want(0, "Revision 4", "apply", login, s.file("api.yaml", strings.TrimSpace(apiPolicy(20))))
+		wantCapacity(t, 20, s.node)
 	})
 }

@@ -65,7 +65,7 @@ func statusInAdminUI(n *node) string {
 	return w.Body.String()
 }
 
-func TestAFollowerGuardsQuotasRollbacksAndCutFiles(t *testing.T) {
+func TestAFollowerGuardsQuotasAndRollbacks(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		s := b.shell(nil)
 		path := s.file("rules.yaml", "rules:\n- {name: a, limit: 5 5/m}\n- {name: b, limit: 5 5/m}\n")
@@ -81,11 +81,5 @@ func TestAFollowerGuardsQuotasRollbacksAndCutFiles(t *testing.T) {
 		s.want(0, "Revision 4", "config", "rollback")
 		s.want(1, "revision 4 is already a rollback to revision 2", "config", "rollback", "--yes")
 		s.want(0, "Revision 5", "config", "rollback", "3", "--yes")
-
-		s.file("rules.yaml", "rules:\n- {name: a, limit: 5 5/m}\n")
-		if err := s.node.Server().Reload(t.Context()); err == nil {
-			t.Error("a reload takes a file without its last line")
-		}
-		s.want(1, "rename a copy over it", "status")
 	})
 }

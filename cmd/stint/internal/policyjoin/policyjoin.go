@@ -75,10 +75,6 @@ func parsePart(f render.File) (p part, err error) {
 	if err := yaml.Unmarshal(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), p.document); err != nil {
 		return p, fmt.Errorf("%s: %w", f.Name, err)
 	}
-	// Check for truncation here, because the server cannot see where each part of a joined file ended.
-	if err := rules.CheckLastLine(f.Name, text); err != nil {
-		return p, err
-	}
 	visitNodes(p.document, makeNullExplicit)
 	return p, nil
 }

@@ -37,7 +37,6 @@ type Result struct {
 	Changed  []revision.Kind `json:"changed"`            // empty: there is nothing to do
 	Changes  []diff.Change   `json:"changes"`            // may be empty although r.Changed is not, as when `stint apply` sends the files already in force
 	Warnings []string        `json:"warnings"`
-	Cut      bool            `json:"cut,omitempty"` // a file may be truncated: it equals the active file minus its last lines; see Warnings
 
 	Revision *revision.Revision `json:"revision,omitempty"` // the new revision, or nil if none was made
 	Behind   []string           `json:"behind,omitempty"`   // nodes that have not confirmed the new revision; they enforce it once they catch up
@@ -45,7 +44,7 @@ type Result struct {
 
 // NeedsConfirmation reports whether the change is rejected without Change.Confirmed.
 func (r *Result) NeedsConfirmation() bool {
-	return r.Cut || slices.ContainsFunc(r.Changes, func(c diff.Change) bool { return c.Confirm })
+	return slices.ContainsFunc(r.Changes, func(c diff.Change) bool { return c.Confirm })
 }
 
 // Size limits of a Change in bytes, so that it fits in a call between nodes.
@@ -191,9 +190,6 @@ func unconfirmedError(all []diff.Change) error {
 		if c.Confirm && len(names) < maxNamed {
 			names = append(names, c.Name)
 		}
-	}
-	if len(names) == 0 {
-		return &Error{Unconfirmed, "a file may be half-written (it equals the file in force without its last lines), so the change must be confirmed"}
 	}
 	return &Error{Unconfirmed, "the change drops a policy, ends a limit, lowers a quota or resets counters, so it must be confirmed: " + strings.Join(names, "; ")}
 }

@@ -19,13 +19,13 @@ func plans(options ...string) string {
 func TestFilesGetTheWarningsOfAnApply(t *testing.T) {
 	const limited = "rules:\n- {name: a, limit: 5 5/m, match: {header: {X-Key: secret}}}\n- {name: b, limit: 5 5/m}\n"
 	for name, c := range map[string]struct{ before, after, want string }{
-		"history dropped":      {plans("history: 12"), plans("jitter: 1"), "plan0 is changed. Usage is no longer recorded"},
-		"history shortened":    {plans("history: 12"), plans("history: 2"), "before the last 2 months is dropped"},
-		"the last line is cut": {plans("history: 12"), strings.TrimSuffix(plans(""), "    \n"), "may be half-written"},
-		"quota lowered":        {plans(""), plans("scale: 50"), "denied until its month ends"},
-		"shadow mode":          {plans(""), plans("shadow: true"), "denies nothing"},
-		"rule dropped":         {limited, "rules:\n- {name: b, limit: 5 5/m}\n", "rules: a is removed"},
-		"harmless":             {plans("history: 12"), plans("history: 13"), ""},
+		"history dropped":   {plans("history: 12"), plans("jitter: 1"), "plan0 is changed. Usage is no longer recorded"},
+		"history shortened": {plans("history: 12"), plans("history: 2"), "before the last 2 months is dropped"},
+		"last line deleted": {plans("history: 12"), strings.TrimSuffix(plans(""), "    \n"), "plan0 is changed. Usage is no longer recorded"},
+		"quota lowered":     {plans(""), plans("scale: 50"), "denied until its month ends"},
+		"shadow mode":       {plans(""), plans("shadow: true"), "denies nothing"},
+		"rule dropped":      {limited, "rules:\n- {name: b, limit: 5 5/m}\n", "rules: a is removed"},
+		"harmless":          {plans("history: 12"), plans("history: 13"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, log := newSingle(t), new(strings.Builder)
