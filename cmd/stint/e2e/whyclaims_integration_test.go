@@ -27,7 +27,11 @@ func TestWhyOfRefusedNetwork(t *testing.T) {
 	n.says(0, network, "block", network)
 	n.clock("2030-01-01 22:05:10")
 	n.Do("LIMIT", "api", "198.51.100.1")
-	if text := n.says(1, network, "why", network); strings.Contains(text, "Not denied") {
+	const noDenial = "No denial is on record"
+	if text := n.says(0, "api:203.0.113.1 passes", "why", "api:203.0.113.1"); !strings.Contains(text, noDenial) {
+		t.Error(text)
+	}
+	if text := n.says(1, network, "why", network); strings.Contains(text, noDenial) {
 		t.Error(text)
 	}
 	n.says(2, network+" at 22:05 UTC: not known", "why", network, "--at", "22:05")
