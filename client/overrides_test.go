@@ -32,10 +32,10 @@ func TestOverrideCommands(t *testing.T) {
 			}
 		}
 		wantCommands(t, f,
-			"OVERRIDE SET api k 100 10/s KEEPBLOCK",
-			"OVERRIDE SET api k x10 KEEPBLOCK FOR 1000ms NOTE IF",
-			"OVERRIDE SET api k BLOCK KEEPBLOCK FOR 1ms NOTE fraud",
-			"OVERRIDE DEL api k KEEPDAY KEEPBLOCK",
+			"OVERRIDE SET api k 100 10/s",
+			"OVERRIDE SET api k x10 FOR 1000ms NOTE IF",
+			"OVERRIDE SET api k BLOCK FOR 1ms NOTE fraud",
+			"OVERRIDE DEL api k KEEPDAY",
 			"OVERRIDE DEL @rule k BLOCK",
 			"RESETLIMIT api k",
 			"GRANT quota k -5 ID refund-7",
@@ -53,7 +53,7 @@ func TestOnlyNeverBlocksForGood(t *testing.T) {
 		if err := c.Block(t.Context(), "api", "k", Never, ""); err != nil {
 			t.Error(err)
 		}
-		wantCommands(t, f, "OVERRIDE SET api k BLOCK KEEPBLOCK")
+		wantCommands(t, f, "OVERRIDE SET api k BLOCK")
 	})
 }
 

@@ -11,8 +11,6 @@ import (
 
 const refundFailure = "a refund has failed"
 
-var rejectsRefundID = failure("ERR wrong number of arguments for 'refund' command")
-
 // mustCharge takes 3 units of p:secret.
 func mustCharge(t *testing.T, f *fake, c *Client) *Result {
 	t.Helper()
@@ -87,13 +85,12 @@ func TestTheAttemptsOfAQueuedRefund(t *testing.T) {
 		logged  int
 	}{
 		"applied":                     {[]any{yes}, []bool{true}, 0},
-		"a server of 0.9":             {[]any{rejectsRefundID, yes}, []bool{true, false}, 0},
-		"0.9 after an outage":         {[]any{noQuorum, rejectsRefundID, noQuorum, yes}, []bool{true, true, false, false}, 0},
-		"0.9 after a lost reply":      {[]any{lostReply, rejectsRefundID}, []bool{true, true}, 1},
-		"a lost reply without the ID": {[]any{rejectsRefundID, lostReply}, []bool{true, false}, 1},
+		"full after an outage":        {[]any{noQuorum, full, noQuorum, yes}, []bool{true, true, false, false}, 0},
+		"invalid after a lost reply":  {[]any{lostReply, failure("WRONGTYPE no")}, []bool{true, true}, 1},
+		"a lost reply without the ID": {[]any{full, lostReply}, []bool{true, false}, 1},
 		"no memory for the ID":        {[]any{full, yes}, []bool{true, false}, 0},
 		"full after a lost reply":     {[]any{lostReply, full, yes}, []bool{true, true, true}, 0},
-		"invalid":                     {[]any{failure("WRONGTYPE no")}, []bool{true, false}, 1},
+		"invalid":                     {[]any{failure("WRONGTYPE no")}, []bool{true}, 1},
 		"no permission":               {[]any{failure("NOPERM no")}, []bool{true}, 1},
 	} {
 		l := watchLosses(t)

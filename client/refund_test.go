@@ -16,9 +16,10 @@ func TestRefundIsRetriedLikeACheck(t *testing.T) {
 	}{
 		"a lost reply":                {time.Second, []any{hangUp{}, yes}, []bool{true, true}, false},
 		"no retries":                  {-1, []any{hangUp{}}, []bool{false}, true},
-		"a server of 0.9":             {time.Second, []any{rejectsRefundID, yes}, []bool{true, false}, false},
-		"0.9 after a lost reply":      {time.Second, []any{lostReply, rejectsRefundID}, []bool{true, true}, true},
-		"a lost reply without the ID": {time.Second, []any{rejectsRefundID, lostReply}, []bool{true, false}, true},
+		"no memory for the ID":        {time.Second, []any{full, yes}, []bool{true, false}, false},
+		"full after a lost reply":     {time.Second, []any{lostReply, full}, []bool{true, true}, true},
+		"a lost reply without the ID": {time.Second, []any{full, lostReply}, []bool{true, false}, true},
+		"invalid":                     {time.Second, []any{failure("WRONGTYPE no")}, []bool{true}, true},
 	} {
 		bubble(t, Options{Retry: x.retry}, nil, func(t *testing.T, f *fake, c *Client) {
 			charge := mustCharge(t, f, c)

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -32,22 +31,6 @@ func TestACommandUnknownToTheLeaderFailsAlone(t *testing.T) {
 		}
 		if out, o := through(atomically, "peek k", "newer"); o != store.NotApplied {
 			t.Errorf("an atomic batch was split: %q, %v", out, o)
-		}
-	})
-}
-
-// A follower of 0.9 sends these bytes before a check with UNLESSBLOCKED, and drops that option if they are rejected.
-func TestTheMarkerOfAFollowerIsAccepted(t *testing.T) {
-	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
-		leader := leaderOf(t, newCluster(t, network, 1, nil))
-		batch := &store.Batch{Requests: []store.Request{{Args: bytes.Fields([]byte("peek k"))}}}
-		for _, revision := range []uint64{0, 7} {
-			payload := appendBatch(appendRevision([]byte("\x01\x00\x00\x01\x02V9"), revision), batch)
-			replies := make(chan []byte, 1)
-			leader.runForwarded(payload, func(reply []byte) { replies <- reply })
-			if reply := <-replies; store.Outcome(reply[0]) != store.Decided || string(reply[replyHeaderSize:]) != "1000000;" {
-				t.Errorf("with revision %d, the reply is %q", revision, reply)
-			}
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 // A state cannot tell a new installation from an emptied data directory, so the time before it began is a gap. The
 // record is an attachment of the policy set: every shard, backup and conversion then has the same one, and the state
-// stays without keys, as a new shard must be. Version 0.9 ignores the record, and a state that it began has none.
+// stays without keys, as a new shard must be. A state that began before version 0.10 has no such record.
 
 const startAttachment = "start"
 

@@ -166,16 +166,13 @@ func TestARejectedReportLeavesNothing(t *testing.T) {
 	})
 }
 
-func TestReportsWaitForTheirFormatLevel(t *testing.T) {
+func TestReportsNeedTheirFormatLevel(t *testing.T) {
 	s := newSite(t, "replicated", 0)
 	s.setPolicy(reportedPlan)
-	s.o.Level = policy.DefaultsLevel - 1
 	s.take("k", "a", 5000, ReasonOK)
-	s.report("k", "a", 300, false)
 	if s.ks.usesReports.Load() {
-		t.Error("a flush would name databases that older nodes lack")
+		t.Error("a flush would raise the level of data without reports")
 	}
-	s.o.KeyLevel = policy.DefaultsLevel
 	s.report("k", "a", 300, true)
 	if level := s.ks.LevelOf(codec.Reports, nil); level != policy.DefaultsLevel {
 		t.Errorf("the slot could move to a shard at level %d", level)

@@ -37,18 +37,17 @@ func listRows(ks *Keyspace, typ data.Type) (texts []string, mark uint64) {
 	return texts, tx.Mark(orderedKey)
 }
 
-func TestInsertionOrderWaitsForItsLevel(t *testing.T) {
+func TestOnlyAnOrderedValueNeedsItsLevel(t *testing.T) {
 	for _, typ := range []data.Type{data.Hash, data.Set} {
 		ks := patching(t)
 		for _, step := range []struct {
-			level, storedLevel int
-			add, want          []string
+			storedLevel int
+			add, want   []string
 		}{
-			{policy.DefaultsLevel - 1, limit.KindData.Level(), []string{"d", "b"}, []string{"b", "d"}},
-			{policy.DefaultsLevel, policy.DefaultsLevel, []string{"c", "a"}, []string{"b", "d", "c", "a"}},
+			{limit.KindData.Level(), []string{"2", "4"}, []string{"2", "4"}},
+			{policy.DefaultsLevel, []string{"c", "a"}, []string{"2", "4", "c", "a"}},
 		} {
 			o := ks.NewOverlay()
-			o.Level, o.KeyLevel = step.level, step.level
 			tx := o.Begin(t0)
 			for _, text := range step.add {
 				toggleRow(t, tx, typ, text)
@@ -57,14 +56,14 @@ func TestInsertionOrderWaitsForItsLevel(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, _ := listRows(ks, typ); !slices.Equal(got, step.want) {
-				t.Errorf("%v at level %d: got %q, want %q", typ, step.level, got, step.want)
+				t.Errorf("%v: got %q, want %q", typ, got, step.want)
 			}
 			cut := ks.Cut()
 			drain(cut, 1<<20)
 			encodedLevel := limit.LevelOf(ks.Export(nil, 0, orderedKey)[3+len(orderedKey):])
 			got := []int{cut.Level(), ks.LevelOf(0, orderedKey), encodedLevel}
 			if slices.Min(got) != step.storedLevel || slices.Max(got) != step.storedLevel {
-				t.Errorf("%v at level %d: a checkpoint, a slot move and the encoding need levels %v, want %d", typ, step.level, got, step.storedLevel)
+				t.Errorf("%v of %q: a checkpoint, a slot move and the encoding need levels %v, want %d", typ, step.want, got, step.storedLevel)
 			}
 		}
 	}

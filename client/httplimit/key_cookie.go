@@ -1,20 +1,11 @@
 package httplimit
 
 import (
-	"fmt"
 	"net/http"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/caller"
 )
-
-// Cookie panics, because any cookie may hold a credential.
-//
-// Deprecated: Use [SecretCookie], or [PlainCookie] to keep the keys that Cookie used to give.
-func Cookie(name string) Key {
-	panic(fmt.Sprintf("httplimit: the cookie %s may hold a credential, which the server would store and show: "+
-		"use httplimit.SecretCookie(%[1]q) to count by its hash, or httplimit.PlainCookie(%[1]q) to keep the plain keys", name))
-}
 
 // SecretCookie returns a Key that uses the hash of a cookie's value, such as cookie:sid(sha256)= followed by 64 digits.
 // A gateway's rule with secret:cookie:sid has the same key. If the cookie is repeated, the value is the one that

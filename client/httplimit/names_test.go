@@ -54,13 +54,6 @@ func TestHeaderRejectsCredentials(t *testing.T) {
 	}
 }
 
-func TestCookieOffersTwoSpellings(t *testing.T) {
-	text := panicText(func() { Cookie("theme") })
-	if !strings.Contains(text, `SecretCookie("theme")`) || !strings.Contains(text, `PlainCookie("theme")`) {
-		t.Errorf("the panic is %q", text)
-	}
-}
-
 func TestNoHelperAcceptsAListOfHops(t *testing.T) {
 	for _, c := range readSharedNames(t).Hops {
 		name, listsHops := c[0].(string), c[1].(bool)

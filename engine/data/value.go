@@ -63,7 +63,7 @@ type Value struct {
 	orderBuf      []Row
 	ordered       bool
 	becameOrdered bool // since Open, which Changes does not record
-	KeepOrder     bool // the value may become ordered, which needs OrderLevel
+	KeepOrder     bool // the value may become ordered; never while recorded changes are replayed
 
 	Record  bool   // append each change to Changes
 	Changes []byte // the recorded changes, in the form that Apply takes

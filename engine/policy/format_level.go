@@ -21,8 +21,8 @@ const OverageLevel = 13
 // when its counter is converted to a shorter period or another algorithm.
 const SavedCountLevel = 14
 
-// DefaultsLevel is the format level that introduced the defaults that nodes of the previous release cannot follow.
-// The comment on engine.FormatLevel lists them.
+// DefaultsLevel is the format level that introduced soft tiers, hashed credentials and reports. The comment on
+// engine.FormatLevel has the whole list.
 const DefaultsLevel = 17
 
 // Level returns the format level required to read the policy.

@@ -26,7 +26,7 @@ type Acceptance struct {
 	Note  string
 }
 
-// Append appends the encoding of d. Version 0.9 reads only the counts, and drops the rest when it adds to them.
+// Append appends the encoding of d. A record of version 0.9 ends after the counts.
 func (d Day) Append(dst []byte) []byte {
 	for _, n := range d.Fields() {
 		dst = fields.Append(dst, *n)

@@ -10,11 +10,11 @@ import (
 const modulePath = "github.com/stint-dev/stint"
 
 // release is the version of this source tree. cmd/stint/package/version.sh reads this line.
-const release = "0.10.0"
+const release = "0.11.0"
 
-// BuildVersion returns the version of stint in this program, such as "0.10.0". stint may be the main module or a
+// BuildVersion returns the version of stint in this program, such as "0.11.0". stint may be the main module or a
 // dependency. If the build's commit is known and is not the release's tag, the commit is appended, as in
-// "0.10.0+1a2b3c4". A further ".dirty" means that there were uncommitted changes.
+// "0.11.0+1a2b3c4". A further ".dirty" means that there were uncommitted changes.
 func BuildVersion() string {
 	info, _ := debug.ReadBuildInfo()
 	return moduleVersion(info)

@@ -1,12 +1,9 @@
 package operate
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/server/resp"
 )
 
 func TestTheCostOfTheLastDenialIsNamed(t *testing.T) {
@@ -52,30 +49,6 @@ func TestAnOldCostIsNamedOnlyWhileItsWaitLasts(t *testing.T) {
 	n.at(2 * 24 * hourMs)
 	if waiting, old := n.look("q:k"), n.look("q:huge"); waiting.UnaffordableCost != 50 || old.UnaffordableCost != 0 {
 		t.Errorf("%s\n%s", waiting.Why, old.Why)
-	}
-}
-
-// costlessServer replies to REFUSALS as release 0.9 does.
-type costlessServer struct{ Server }
-
-func (s costlessServer) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
-	replies, err := s.Server.Do(ctx, commands...)
-	for i, r := range replies {
-		if commands[i][0] == "REFUSALS" {
-			for j, row := range r.Items[1].Items {
-				r.Items[1].Items[j].Items = row.Items[:len(row.Items)-2]
-			}
-		}
-	}
-	return replies, err
-}
-
-func TestAServerThatRecordsNoCostIsStillExplained(t *testing.T) {
-	n := newNode(t).doAll("POLICY SET p 20 100/m; LIMIT p k 30")
-	k, err := Look(t.Context(), costlessServer{n}, "p:k")
-	const want = "Nothing is used: all 20 are left. A request that costs more than the whole limit was denied: it can never pass."
-	if err != nil || k.Why != want || k.Events[0].Text != "Denied once, for more than the whole limit" {
-		t.Errorf("%+v, %v", k, err)
 	}
 }
 

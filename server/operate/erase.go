@@ -106,9 +106,6 @@ func withoutCounterNetwork(key string) string {
 func findKeysWithRecordsOrTraces(ctx context.Context, s Server, part string) (keys []string, err error) {
 	for cursor, more := "0", true; more; more = cursor != "0" {
 		r, err := runCommands(ctx, s, []string{"ERASE", "SCAN", cursor, part})
-		if reply, _ := errors.AsType[Error](err); strings.HasPrefix(string(reply), "ERR unknown command") {
-			return nil, errors.New("nothing was erased: a server is too old to erase a key, so upgrade all nodes first")
-		}
 		if err != nil {
 			return nil, err
 		}

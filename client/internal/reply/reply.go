@@ -111,8 +111,8 @@ var (
 	digits      = regexp.MustCompile(`\d+`)
 )
 
-// NameLostShard returns a name for the shard that a reply with IsLostShard is about. A node of 0.9 does not
-// give the number of its own shard. The text then stands for that shard, without numbers such as a duration.
+// NameLostShard returns a name for the shard that a reply with IsLostShard is about. If the reply names no
+// shard, its text stands for one, without numbers such as a duration.
 func NameLostShard(err error) string {
 	_, text, _ := strings.Cut(replyText(err), store.SomeKeys)
 	if name := shardNumber.FindString(text); name != "" {

@@ -384,15 +384,16 @@ for (const [name, reply, want] of [
   });
 }
 
-const NO_ID = new Error("ERR wrong number of arguments for 'refund' command: REFUND key units [AGE period [OF taken]]");
+const NO_MEMORY = new Error("OOM full");
+const INVALID = new Error("WRONGTYPE no");
 const LOST = new Error("INDETERMINATE leader lost");
 
 for (const [name, replies, wantIds, logged] of [
-  ["is sent without its ID to a server of 0.9", [NO_ID, REFUNDED], [true, false], 0],
-  ["is sent without its ID to a server that has no memory for it", [new Error("OOM full"), REFUNDED], [true, false], 0],
-  ["without an ID is retried if it was not applied", [NO_ID, DOWN, REFUNDED], [true, false, false], 0],
-  ["without an ID is not retried after a lost reply", [NO_ID, LOST], [true, false], 1],
-  ["that may have been applied keeps its ID", [LOST, NO_ID], [true, true], 1],
+  ["that is invalid is sent once", [INVALID], [true], 1],
+  ["is sent without its ID to a server that has no memory for it", [NO_MEMORY, REFUNDED], [true, false], 0],
+  ["without an ID is retried if it was not applied", [NO_MEMORY, DOWN, REFUNDED], [true, false, false], 0],
+  ["without an ID is not retried after a lost reply", [NO_MEMORY, LOST], [true, false], 1],
+  ["that may have been applied keeps its ID", [LOST, NO_MEMORY, REFUNDED], [true, true, true], 0],
   ["that is not permitted is sent once", [new Error("NOPERM no")], [true], 1],
 ]) {
   test(`a refund ${name}`, async (t) => {

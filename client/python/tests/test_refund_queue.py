@@ -16,7 +16,7 @@ from stint._connection.replies import decode_error
 pytestmark = pytest.mark.virtual
 
 REFUNDED = row()[1:]
-NO_ID = decode_error("ERR syntax error")
+INVALID = decode_error("ERR syntax error")
 FULL = decode_error("OOM full")
 
 
@@ -85,13 +85,13 @@ async def test_refunds_and_settlements_share_the_bound(caplog: pytest.LogCapture
 @pytest.mark.parametrize(
     ("replies", "with_id", "reasons"),
     [
-        pytest.param([NO_ID, REFUNDED], [True, False], [], id="an old server"),
+        pytest.param([INVALID], [True], ["rejected"], id="invalid"),
         pytest.param([FULL, REFUNDED], [True, False], [], id="no memory for the ID"),
-        pytest.param([DOWN, NO_ID, DOWN, REFUNDED], [True, True, False, False], [], id="nothing was applied"),
-        pytest.param([NO_ID, lose], [True, False], ["rejected"], id="without an ID it is not repeated"),
-        pytest.param([lose, NO_ID], [True, True], ["rejected"], id="a new server may have applied it"),
+        pytest.param([DOWN, FULL, DOWN, REFUNDED], [True, True, False, False], [], id="nothing was applied"),
+        pytest.param([FULL, lose], [True, False], ["rejected"], id="without an ID it is not repeated"),
+        pytest.param([lose, INVALID], [True, True], ["rejected"], id="it may have been applied"),
         pytest.param([lose, FULL, REFUNDED], [True, True, True], [], id="it waits for memory"),
-        pytest.param([NO_ID, NO_ID], [True, False], ["rejected"], id="the ID was not the cause"),
+        pytest.param([FULL, INVALID], [True, False], ["rejected"], id="invalid without its ID"),
         pytest.param([stint.AuthError("NOPERM")], [True], ["rejected"], id="no permission"),
     ],
 )

@@ -73,7 +73,7 @@ func TestANodeThatIsTooOldIsNamed(t *testing.T) {
 	wantTooOld := func(err error, node string) {
 		t.Helper()
 		refused, ok := errors.AsType[*RefusedError](err)
-		if !ok || refused.Code != WrongVersion || !strings.HasPrefix(refused.Text, "node "+node+" runs a release older than 0.9: ") {
+		if !ok || refused.Code != WrongVersion || !strings.HasPrefix(refused.Text, "node "+node+" runs a release older than 0.10: ") {
 			t.Errorf("%s: %v", node, err)
 		}
 	}

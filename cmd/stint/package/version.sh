@@ -1,6 +1,6 @@
 #!/bin/sh
-# Prints the version of this source tree, by the rule of introspect.BuildVersion: 0.10.0 at the tag v0.10.0 and outside a
-# clone, else 0.10.0+1a2b3c4, and 0.10.0+1a2b3c4.dirty if files were changed.
+# Prints the version of this source tree, by the rule of introspect.BuildVersion: 0.11.0 at the tag v0.11.0 and outside a
+# clone, else 0.11.0+1a2b3c4, and 0.11.0+1a2b3c4.dirty if files were changed.
 set -eu
 cd "$(dirname "$0")/../../.."
 release=$(sed -n 's/^const release = "\(.*\)"$/\1/p' server/embedded/version.go)

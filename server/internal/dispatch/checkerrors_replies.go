@@ -44,7 +44,7 @@ func (e *CheckErrors) Reply(cmd *command.Command, reply []byte, client string) {
 
 // IsExpectedError reports whether reply is an error that leaves no caller unlimited.
 //
-// One such error rejects a report, as a leader of the previous release does. By the other, a client learns what
+// One such error rejects a report, whose request has been decided already. By the other, a client learns what
 // became of a request that it has given up. The client claims the request's ID with a forced LIMIT of cost 0, which
 // limits nothing. That is an error if the request has arrived, or if its algorithm has no FORCE.
 func IsExpectedError(cmd *command.Command, args [][]byte, reply []byte) bool {

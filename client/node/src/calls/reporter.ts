@@ -13,7 +13,7 @@ const MAX_RATE = 2000;
 const MAX_EARLY = MAX_RATE / 2;
 /** The pause between writes, so that the first reports of a burst share their commands. */
 const MIN_PAUSE_MS = 50;
-/** The pause after a rejection, as by a server that is too old for reports. */
+/** The pause after a rejection, as for a missing permission. */
 const REJECTED_PAUSE_MS = 10_000;
 /** Short, so that a node that does not reply delays the next round only briefly. */
 const TIMEOUT_MS = 2000;

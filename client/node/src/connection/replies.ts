@@ -72,8 +72,8 @@ export function decodeFallback(reply: unknown): { outage: ErrorReply; answer: un
 }
 
 /**
- * Returns a name for the shard that a reply with `someKeys` is about. A node of 0.9 does not give the number of its own shard. The
- * text then stands for that shard, without numbers such as a duration.
+ * Returns a name for the shard that a reply with `someKeys` is about. If the reply names no shard, its text stands for one,
+ * without numbers such as a duration.
  */
 export function identifyShard({ message }: ErrorReply): string {
   const reason = message.slice(message.indexOf(SOME_KEYS));

@@ -13,7 +13,7 @@ from ._unsettled import Unsettled
 from ._web.keys import header, plain_header, secret_header, secret_key
 from ._web.request import Request
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
 
 __all__ = [
     "AsyncLimiter",

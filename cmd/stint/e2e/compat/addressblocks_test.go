@@ -25,8 +25,7 @@ func (n *node) expectBlockedAddress(key string) {
 	n.expect("LIMIT p "+key+" PEEK", "[1 1000 1000 ")
 }
 
-// TestBlockedAddress has each build forward checks with UNLESSBLOCKED to the other. A node of 0.9 puts a marker before
-// them, and resends them without the option if the receiver rejects that.
+// TestBlockedAddress has each build forward checks with UNLESSBLOCKED to the other.
 func TestBlockedAddress(t *testing.T) {
 	t.Parallel()
 	parallel(t, "cluster", func(t *testing.T) {

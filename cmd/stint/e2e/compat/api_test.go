@@ -23,8 +23,8 @@ func exportAPI(source, to string, env []string) error {
 var inGoAPI = regexp.MustCompile(`^\./(client|client/httplimit|server/embedded)\.|` +
 	`^\./server/answer\.(\(\*)?(Decision|Limit|Fields)\b|^\./client/borrow\.Stats\b`)
 
-// announcedBreak is in the changelog: the zero Mode now lets middleware follow the policy.
-const announcedBreak = "./client.Error: value changed from 0 to 5"
+// announcedBreak is in the changelog. The function only panicked.
+const announcedBreak = "./client/httplimit.Cookie: removed"
 
 // TestGoAPI allows no other break of the newest release's Go API.
 func TestGoAPI(t *testing.T) {
@@ -47,12 +47,6 @@ var importable = []string{
 	"engine", "engine/calendar", "engine/limit", "engine/policy", "engine/slot", "server/answer",
 }
 
-// upgradeSteps makes the edits that the changelog asks of a program.
-var upgradeSteps = strings.NewReplacer(
-	"embedded.Config{}", "embedded.Config{Durability: embedded.DurabilityNone}",
-	`httplimit.Header("X-Api-Key")`, `httplimit.PlainHeader("X-Api-Key")`,
-)
-
 // TestGoExamples wants each importable package at its path, and runs the newest release's examples of them against
 // the working tree.
 func TestGoExamples(t *testing.T) {
@@ -68,7 +62,6 @@ func TestGoExamples(t *testing.T) {
 	for _, file := range strings.Fields(files) {
 		text, err := tool(root, nil, "git", "show", file)
 		must(t, err)
-		text = upgradeSteps.Replace(text)
 		path := filepath.Join(t.TempDir(), "example_test.go")
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		out, err := tool(root, nil, "go", "test", "-vet=off", "-count=1", "-v", path)

@@ -36,9 +36,7 @@ func (n *node) borrowFor(key string) (taken int) {
 func TestBorrowers(t *testing.T) {
 	t.Parallel()
 	for borrower, lender := range map[*build]*build{newest: current, current: newest} {
-		server := newNode(t, "single").start(newest) // whose rules a sidecar of either release can follow
-		server.stop()
-		server.start(lender)
+		server := newNode(t, "single").start(lender)
 		server.do(hotPolicy + " BORROW 500ms; POLICY SET three 3 1/d")
 		counted := func(key string, taken int) {
 			t.Helper()

@@ -70,6 +70,15 @@ func (n *node) expect(commands, want string) {
 	}
 }
 
+// awaitReply waits until a command has exactly that reply.
+func (n *node) awaitReply(command, want string) {
+	n.t.Helper()
+	testnet.Eventually(n.t, fmt.Sprintf("%s replies %s to %s", n, want, command), func() bool {
+		reply, err := n.try(command)
+		return err == nil && fmt.Sprint(reply) == want
+	})
+}
+
 // fails wants a command to get an error that contains a text.
 func (n *node) fails(command, want string) {
 	n.t.Helper()

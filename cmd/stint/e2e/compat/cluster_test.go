@@ -50,12 +50,7 @@ func testRolling(t *testing.T) {
 	d.replace(d[0], current)
 	verify(d)
 	d.awaitFormatLevel()
-	under(d[0], d[1])
-
-	if newest.readsCurrent() {
-		d.replace(d[2], newest) // a rollback after the upgrade has ended
-	}
-	under(d[2])
+	under(d[0], d[1], d[2])
 }
 
 // testFailover kills the leader with each mix of survivors.
@@ -119,12 +114,12 @@ func (n *node) awaitInstalledSnapshot() (index int) {
 	return index
 }
 
-// TestTooOld mixes in nodes that must reject a release. The minority gives errors, never a wrong reply, and each
+// TestOlderNodesAreRejected mixes in nodes that must reject a release. The minority gives errors, never a wrong reply, and each
 // current node names the cause and the upgrade step.
-func TestTooOld(t *testing.T) {
-	eachReleaseCostly(t, tooOld, func(t *testing.T, old *build) {
+func TestOlderNodesAreRejected(t *testing.T) {
+	eachRelease(t, tooOld, func(t *testing.T, old *build) {
 		namesStep := func(text string) bool {
-			return strings.Contains(text, "older than 0.9") && strings.Contains(text, "stop all nodes")
+			return strings.Contains(text, "older than 0.10") && strings.Contains(text, "stop all nodes")
 		}
 		d := newCluster(t).start(old)
 		d.lead(d[0])

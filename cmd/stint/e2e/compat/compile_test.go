@@ -43,7 +43,7 @@ func buildReleases() error {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return fmt.Errorf("lock %s: %w", lock.Name(), err)
 	}
-	for _, release := range releases {
+	for _, release := range builtReleases() {
 		if err := release.fromHistory(cache); err != nil {
 			return err
 		}

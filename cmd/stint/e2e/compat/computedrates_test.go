@@ -60,29 +60,23 @@ func (n *node) expectStatus(path, caller string, want int) {
 	}
 }
 
-// TestComputedAndRouteRulesOfRelease has one build store the rules, and crash. The other build must find the rules and
+// TestComputedAndRouteRulesOfRelease has a release store the rules, and crash. The current build must find the rules and
 // their counters in the directory and in a backup.
 func TestComputedAndRouteRulesOfRelease(t *testing.T) {
 	eachRelease(t, hasComputedRates, func(t *testing.T, old *build) {
-		crash := func(writer, reader *build) {
-			n := newNode(t, "single")
-			n.withoutRules = true
-			n.start(writer).spendComputedAndRouteRules()
-			backup := filepath.Join(t.TempDir(), "backup")
-			writer.run(t, "backup", backup, "--from", n.addr)
-			n.kill()
-			n.start(reader).verifyComputedAndRouteRules("bob")
-			n.stop()
+		n := newNode(t, "single")
+		n.withoutRules = true
+		n.start(old).spendComputedAndRouteRules()
+		backup := filepath.Join(t.TempDir(), "backup")
+		old.run(t, "backup", backup, "--from", n.addr)
+		n.kill()
+		n.start(current).verifyComputedAndRouteRules("bob")
+		n.stop()
 
-			n.dir = filepath.Join(testnet.TempDir(t), "restored")
-			reader.run(t, "restore", backup, "--dir", n.dir)
-			n.start(reader).verifyComputedAndRouteRules("bob")
-			n.stop()
-		}
-		crash(old, current)
-		if old.readsCurrent() {
-			crash(current, old)
-		}
+		n.dir = filepath.Join(testnet.TempDir(t), "restored")
+		current.run(t, "restore", backup, "--dir", n.dir)
+		n.start(current).verifyComputedAndRouteRules("bob")
+		n.stop()
 	})
 }
 

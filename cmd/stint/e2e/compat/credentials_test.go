@@ -20,10 +20,18 @@ const (
 	newCredentialRule     = "- {name: new, match: {path: /new}, key: 'header:X-Api-Key', limit: token-bucket 1 1/d}\n"
 )
 
-// TestCredentialsKeepTheirKeys upgrades two shards and their sidecars node by node. The release has stored spent
-// quotas, blocks and kept credits under the plain keys of an HTTP rule and of an Envoy descriptor.
-func TestCredentialsKeepTheirKeys(t *testing.T) {
-	t.Parallel()
+// TestOlderCredentialsKeepTheirKeys opens two shards in which 0.9 has stored spent quotas, blocks and kept credits under
+// the plain keys of an HTTP rule and of an Envoy descriptor.
+func TestOlderCredentialsKeepTheirKeys(t *testing.T) {
+	eachRelease(t, named("0.9"), func(t *testing.T, old *build) {
+		for _, next := range []*build{newest, current} {
+			parallel(t, "opened by "+next.name, func(t *testing.T) { testPlainCredentials(t, old, next) })
+		}
+	})
+}
+
+// testPlainCredentials goes from old to next with a full stop, and then to the current build node by node.
+func testPlainCredentials(t *testing.T, old, next *build) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -38,12 +46,12 @@ func TestCredentialsKeepTheirKeys(t *testing.T) {
 	addr := testnet.Addr(t)
 	second := newNode(t, "second", "--node-id", "second", "--raft-addr", addr, "--join", addr, "--bootstrap-expect", "1", "--decision-timeout", "10s")
 	second.withoutRules = true
-	d.start(newest).lead(d[0])
-	deployment{second}.start(newest).awaitFormatLevel()
+	d.start(old).lead(d[0])
+	deployment{second}.start(old).awaitFormatLevel()
 	d[0].mustShards("add", second.addr, "--force")
 	d[0].mustShards("rebalance")
 	d[0].do("POLICY SET q calendar-window 1 month HISTORY 2")
-	newest.run(t, "apply", rules, descriptors, "--addr", d[0].addr)
+	old.run(t, "apply", rules, descriptors, "--addr", d[0].addr)
 
 	newSidecar := func(name string, b *build, flags ...string) *node {
 		n := newNode(t, name, append(flags, "--upstream", second.addr, "--decision-timeout", "10s")...)
@@ -51,14 +59,14 @@ func TestCredentialsKeepTheirKeys(t *testing.T) {
 		return n.start(b)
 	}
 	nodes := append(slices.Clone(d), second)
-	sidecars := deployment{newSidecar("old", newest), newSidecar("new", current), newSidecar("own files", current, "--rules", rules, "--envoy-rules", descriptors)}
-	all := slices.Concat(nodes, sidecars)
+	var sidecars deployment
 	awaitAll := func() {
 		nodes.awaitHealthy()
 		for _, n := range sidecars {
 			testnet.Eventually(t, n.String()+" is ready", n.isReady)
 		}
 	}
+	awaitAll()
 
 	gateways := map[string]func(n *node, caller string) int{
 		"header:X-Api-Key=": func(n *node, caller string) int { return n.check("/q", caller) },
@@ -72,6 +80,10 @@ func TestCredentialsKeepTheirKeys(t *testing.T) {
 			d[0].do(fmt.Sprintf("OVERRIDE SET q %[1]sblocked%[2]d BLOCK; GRANT q %[1]scredited%[2]d %[3]d ID order KEEP", prefix, i, credits))
 		}
 	}
+	nodes.stop()
+	nodes.startShards(next)
+	sidecars = deployment{newSidecar("old", newest), newSidecar("new", current), newSidecar("own files", current, "--rules", rules, "--envoy-rules", descriptors)}
+	all := slices.Concat(nodes, sidecars)
 	used := 0
 	verify := func(step string) {
 		t.Helper()
@@ -115,9 +127,6 @@ func TestCredentialsKeepTheirKeys(t *testing.T) {
 	verify("an old shard")
 
 	withNewRule := write("rules3.yaml", credentialRules+newCredentialRule)
-	if _, err := current.try(t, "apply", "--yes", withNewRule, "--addr", d[0].addr); !strings.Contains(fmt.Sprint(err), "upgrade them first") {
-		t.Errorf("a new credential beside an old shard: %v", err)
-	}
 	replace(second)
 	testnet.Eventually(t, "the new rule is applied", func() bool {
 		_, err := current.try(t, "apply", "--yes", withNewRule, "--addr", d[0].addr)

@@ -11,15 +11,13 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/engine/store"
 )
 
 // TestData opens the data directories and the backups of each release.
 func TestData(t *testing.T) {
 	eachRelease(t, every, func(t *testing.T, old *build) {
 		for mode, create := range modes {
-			if mode == "cluster" && testing.Short() && old != newest {
-				continue // a strict server has the same files
-			}
 			parallel(t, mode, func(t *testing.T) {
 				d := create(t).start(old)
 				verify := d.fill()
@@ -76,9 +74,9 @@ func TestData(t *testing.T) {
 	})
 }
 
-// TestDataThroughNewest opens data that the newest release has served since an older one wrote it. That includes the
+// TestOlderDataThroughNewest opens data that the newest release has served since an older one wrote it. That includes the
 // counts and blocks of stateCases that are under old key names.
-func TestDataThroughNewest(t *testing.T) {
+func TestOlderDataThroughNewest(t *testing.T) {
 	eachRelease(t, tooOld, func(t *testing.T, old *build) {
 		d := modes["single"](t).start(old)
 		verify := d.fill()
@@ -88,10 +86,10 @@ func TestDataThroughNewest(t *testing.T) {
 	})
 }
 
-// TestCountersMoveToTheirRules wants the counters that 0.2 stored under their inline limits to get the names of their
+// TestOlderCountersMoveToTheirRules wants the counters that 0.2 stored under their inline limits to get the names of their
 // rules without a request, which would move its own counter.
-func TestCountersMoveToTheirRules(t *testing.T) {
-	eachRelease(t, func(old *build) bool { return old.name == "0.2" }, func(t *testing.T, old *build) {
+func TestOlderCountersMoveToTheirRules(t *testing.T) {
+	eachRelease(t, named("0.2"), func(t *testing.T, old *build) {
 		const exists = "EXISTS @by-key:header:X-Api-Key=used"
 		d := modes["single"](t).start(old)
 		verify := d.fill()
@@ -104,7 +102,7 @@ func TestCountersMoveToTheirRules(t *testing.T) {
 
 // TestShardsData opens the data directories and the backup of each release's shards.
 func TestShardsData(t *testing.T) {
-	eachReleaseCostly(t, from(shardsLevel), func(t *testing.T, old *build) {
+	eachRelease(t, from(shardsLevel), func(t *testing.T, old *build) {
 		first, second := newCluster(t).start(old), newShard(t, "second", old)
 		first.awaitFormatLevel()
 		verify, load := first.fill(), newLoad(first[0])
@@ -135,10 +133,10 @@ func TestShardsData(t *testing.T) {
 	})
 }
 
-// TestDeadMember upgrades a cluster in which one member never comes back, and so never reports a newer format level.
+// TestOlderDeadMember upgrades a cluster in which one member never comes back, and so never reports a newer format level.
 // The newest features must work as soon as the cluster serves.
-func TestDeadMember(t *testing.T) {
-	eachReleaseCostly(t, tooOld, func(t *testing.T, old *build) {
+func TestOlderDeadMember(t *testing.T) {
+	eachRelease(t, tooOld, func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d.lead(d[0])
 		verify := d.fill()
@@ -156,8 +154,8 @@ func TestDeadMember(t *testing.T) {
 		d[1].expect("LIMIT late@pro acme 20", "[1 105 85 ")
 		d.awaitConvergence()
 		for _, n := range d {
-			if level, _ := strconv.Atoi(n.info()["raft_format_level"]); level < secretsLevel {
-				t.Errorf("%s has format level %d, want at least %d", n, level, secretsLevel)
+			if level, _ := strconv.Atoi(n.info()["raft_format_level"]); level != store.BaseLevel {
+				t.Errorf("%s has format level %d, want %d", n, level, store.BaseLevel)
 			}
 		}
 		verify(d)

@@ -2,22 +2,30 @@
 
 package compat
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
-// TestErase checks that a key is erased only when every node can honour the erasure's marker.
+// keptErasure is a stateCase. Only the erasure's marker keeps the open receipt from bringing the key back.
+func keptErasure(old *node) func(*node) {
+	old.do("POLICY SET erased calendar-window 100 month HISTORY 2; LIMIT erased acme 5 ID open TTL 1d; ERASE RECORDS erased:acme")
+	return func(n *node) { n.expect("SETTLE erased:acme open 9; EXISTS erased:acme", "0") }
+}
+
+// TestErase erases a key through each node of a mixed cluster, whichever build leads.
 func TestErase(t *testing.T) {
 	t.Parallel()
 	d := newCluster(t).start(newest)
-	d[0].do("POLICY SET q calendar-window 100 month HISTORY 3; LIMIT q acme 5")
+	d[0].do("POLICY SET q calendar-window 100 month HISTORY 3")
 	d.replace(d[0], current)
-	d.lead(d[1])
-	d[0].fails("ERASE RECORDS q:acme", "do all nodes run the same version")
-	d.lead(d[0])
-	d[0].fails("ERASE RECORDS q:acme", "too old to erase a key")
-	d[0].expect("ERASE TRACES q:acme", "too old to erase a key")
-	d[0].expect("EXISTS q:acme", "1")
-	d.replace(d[1], current)
-	d.replace(d[2], current)
-	d.awaitFormatLevel()
-	d[0].expect("ERASE RECORDS q:acme", "1")
+	for _, leader := range d[:2] {
+		d.lead(leader)
+		for _, n := range d[:2] {
+			key := leader.name + n.name
+			n.expect(fmt.Sprintf("LIMIT q %s 5; ERASE RECORDS q:%[1]s", key), "1")
+			n.expect("EXISTS q:"+key, "0")
+			n.awaitReply("ERASE TRACES q:"+key, "[]") // no node is missing
+		}
+	}
 }

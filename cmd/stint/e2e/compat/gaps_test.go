@@ -38,7 +38,7 @@ func (n *node) verifyOpenGap() {
 
 // TestGapsOfRelease wants an open gap in a release's directory or backup to fail exports until it is accepted.
 func TestGapsOfRelease(t *testing.T) {
-	eachReleaseCostly(t, from(policy.InvoiceLevel), func(t *testing.T, old *build) {
+	eachRelease(t, from(policy.InvoiceLevel), func(t *testing.T, old *build) {
 		for mode, create := range modes {
 			parallel(t, mode, func(t *testing.T) {
 				d := create(t).start(old)
@@ -93,10 +93,10 @@ func TestGracePeriodOfRelease(t *testing.T) {
 	})
 }
 
-// TestUnrecordedUsageOfRelease wants a release's counts to fail the export, but not stint status, for which an upgrade
+// TestOlderUnrecordedUsage wants the counts of 0.9 to fail the export, but not stint status, for which an upgrade
 // waits. The state that the release began has no gap before it.
-func TestUnrecordedUsageOfRelease(t *testing.T) {
-	eachRelease(t, func(b *build) bool { return b == newest }, func(t *testing.T, old *build) {
+func TestOlderUnrecordedUsage(t *testing.T) {
+	eachRelease(t, named("0.9"), func(t *testing.T, old *build) {
 		const id = "unrecorded-20200601-p-4"
 		n := newNode(t, "single")
 		n.withoutRules = true
@@ -105,12 +105,11 @@ func TestUnrecordedUsageOfRelease(t *testing.T) {
 		n.start(current).do("DEBUG CLOCK " + inJuly)
 		current.run(t, "status", "--addr", n.addr)
 		export := []string{"usage", "p", "--period", "2020-06", "--ended", "--addr", n.addr}
-		if _, err := old.try(t, export...); !strings.Contains(fmt.Sprint(err), id) {
+		if _, err := current.try(t, export...); !strings.Contains(fmt.Sprint(err), id) {
 			t.Errorf("the export does not fail for %s: %v", id, err)
 		}
-		old.run(t, "gaps", "accept", id, "--addr", n.addr)
-		old.run(t, export...)
-		n.stop()
-		n.start(old).expect("UNRECORDED GET p PERIOD 2020-06", "[2020-06-01 2020-06-30 3 30 1 2 20 0]")
+		current.run(t, "gaps", "accept", id, "--addr", n.addr)
+		current.run(t, export...)
+		n.expect("UNRECORDED GET p PERIOD 2020-06", "[2020-06-01 2020-06-30 3 30 1 2 20 0]")
 	})
 }

@@ -199,7 +199,7 @@ func (b *billing) moveTo(d ...*node) {
 
 // TestHistoriesOfSingleServer opens a year of histories, and goes on recording through flushes, crashes and a compaction.
 func TestHistoriesOfSingleServer(t *testing.T) {
-	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
+	eachRelease(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		for name, end := range map[string]func(*node){"stopped": (*node).stop, "killed": (*node).kill} {
 			parallel(t, name, func(t *testing.T) {
 				n := newNode(t, "single", "--interval", "1h") // so the journal has all changes after a SAVE
@@ -245,7 +245,7 @@ func (b *billing) compact() {
 
 // TestHistoriesOfBackup restores a release's backup a day later. That day is its only gap.
 func TestHistoriesOfBackup(t *testing.T) {
-	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
+	eachRelease(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		for _, mode := range []string{"single", "strict"} {
 			parallel(t, mode, func(t *testing.T) {
 				b, backup := billForAYear(t, old, modes[mode](t)), filepath.Join(t.TempDir(), "backup")
@@ -289,7 +289,7 @@ func (n *node) awaitRestoreGap() string {
 // TestHistoriesUpgrade upgrades a cluster with a year of histories: that of the newest release node by node, and the
 // others with a full stop.
 func TestHistoriesUpgrade(t *testing.T) {
-	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
+	eachRelease(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		b, d, backup := billForAYear(t, old, newStrict(t)), newCluster(t), filepath.Join(t.TempDir(), "backup")
 		old.run(t, "backup", backup, "--from", b.d[0].addr)
 		b.d.stop()

@@ -29,9 +29,7 @@ var roles = map[string]func(t *testing.T, b *build) deployment{
 	"shards": func(t *testing.T, b *build) deployment {
 		d := deployment{newShard(t, "first", b), newShard(t, "second", b)}
 		d[:1].fill()
-		if b == current { // the unrecorded usage of stateCases is a gap, which stint status reports
-			d[0].do("GAP ACCEPT unrecorded-20200601-plan-4")
-		}
+		d[0].do("GAP ACCEPT unrecorded-20200601-plan-4") // the unrecorded usage of stateCases is a gap, which stint status reports
 		d[0].mustShards("add", d[1].addr, "--force")
 		d[0].mustShards("rebalance")
 		d.awaitHealthy()
@@ -130,7 +128,7 @@ func infoNames(n *node) (names []string) {
 			names = append(names, name+":"+part)
 		}
 	}
-	return without(names, []string{"envoy_dropped_cost_recent", "gateway_errors:envoy_dropped_cost", "tier_in_key_recent"}) // the changelog of 0.10 has their step
+	return names
 }
 
 // metricNames returns each metric with its type, and with each of its labels.
@@ -163,7 +161,7 @@ var jsonArguments = map[string][]string{
 
 // cliJSONNames returns the fields of every subcommand that has --json in the newest release.
 func cliJSONNames(n *node, role string) (names []string) {
-	n.do("OVERRIDE SET three 203.0.113.77 BLOCK") // an address has the keys of rules in both builds, whereas a new rule hashes a value
+	n.do("OVERRIDE SET three 203.0.113.77 BLOCK")
 	for _, sub := range newest.subcommands(n.t) {
 		// Only nodes of clusters have shards, and check needs no server, so one role is enough for it.
 		if !strings.Contains(newest.helpOf(n.t, sub), "\n  --json") || (sub == "shards" && role == "single") || (sub == "check" && role != "single") {
@@ -231,9 +229,8 @@ func routeNames(n *node) (names []string) {
 	// Routes that need more than their path.
 	suffix := map[string]string{"/limit/": "three/route", "/check/": "key", "/debug/pprof/profile": "?seconds=1"}
 	bodies := map[string]string{"/v1/check": `{"checks":[{"policy":"three","key":"route","cost":3}]}`}
-	postOnly := []string{"/api/key", "/api/keys"} // the admin UI no longer puts keys into URLs
 	for port, addr := range ports {
-		for _, path := range without(matches(`"(/[\w./]*)"`, source), postOnly) {
+		for _, path := range without(matches(`"(/[\w./]*)"`, source), nil) {
 			resp, body := n.request(addr+path+suffix[path], bodies[path], "X-Forwarded-Method", "GET", "X-Forwarded-Host", "example.com", "X-Forwarded-Uri", "/policy", "X-Api-Key", "used")
 			if resp.StatusCode == http.StatusNotFound {
 				continue

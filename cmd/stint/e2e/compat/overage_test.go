@@ -82,9 +82,9 @@ func (n *node) expectExport(export, key, columns string) {
 	}
 }
 
-// TestPurchasesOfRelease wants a release's grants, balances and histories to keep their remainder, to get their overage,
+// TestOlderPurchases wants a release's grants, balances and histories to keep their remainder, to get their overage,
 // and to go on with kept units.
-func TestPurchasesOfRelease(t *testing.T) {
+func TestOlderPurchases(t *testing.T) {
 	eachRelease(t, beforeOverage, func(t *testing.T, old *build) {
 		for name, c := range map[string]struct {
 			mode string
@@ -177,28 +177,22 @@ func keptOverage(old *node) func(*node) {
 	}
 }
 
-// TestKeptUnitsOfRelease has one build leave the state of keptOverage, and crash. The other build must restore the
+// TestKeptUnitsOfRelease has a release leave the state of keptOverage, and crash. The current build must restore the
 // saved count, settle against the kept units, and carry the rest of those into the next month.
 func TestKeptUnitsOfRelease(t *testing.T) {
 	eachRelease(t, hasOverage, func(t *testing.T, old *build) {
-		crash := func(writer, reader *build) {
-			n := newNode(t, "single").start(writer)
-			verify := keptOverage(n)
-			n.kill()
-			verify(n.start(reader))
-			n.expect("OVERRIDE DEL sold daily; LIMIT sold daily 20", "[1 1050 129 ")
-			n.do("SETTLE wallet:acme open 15; DEBUG CLOCK " + inJuly)
-			n.expect("LIMIT sold part 1100", "[1 1150 50 ")
-			n.expect("GRANT sold refunded 100 ID payment KEEP; LIMIT sold refunded PEEK", "[1 1060 1060 ")
-			n.expect("LIMIT sold downgraded PEEK", "[1 1000 1000 ")
-			n.expect("LIMIT wallet acme PEEK", "[1 55 55 ")
-			n.expectExport("sold --period 2020-06 --ended", "downgraded", "500,10,0")
-			n.expectExport("wallet --period 2020-06 --ended", "acme", "100,45,45")
-			n.stop()
-		}
-		crash(old, current)
-		if old.readsCurrent() {
-			crash(current, old)
-		}
+		n := newNode(t, "single").start(old)
+		verify := keptOverage(n)
+		n.kill()
+		verify(n.start(current))
+		n.expect("OVERRIDE DEL sold daily; LIMIT sold daily 20", "[1 1050 129 ")
+		n.do("SETTLE wallet:acme open 15; DEBUG CLOCK " + inJuly)
+		n.expect("LIMIT sold part 1100", "[1 1150 50 ")
+		n.expect("GRANT sold refunded 100 ID payment KEEP; LIMIT sold refunded PEEK", "[1 1060 1060 ")
+		n.expect("LIMIT sold downgraded PEEK", "[1 1000 1000 ")
+		n.expect("LIMIT wallet acme PEEK", "[1 55 55 ")
+		n.expectExport("sold --period 2020-06 --ended", "downgraded", "500,10,0")
+		n.expectExport("wallet --period 2020-06 --ended", "acme", "100,45,45")
+		n.stop()
 	})
 }

@@ -162,23 +162,10 @@ func (w *twins) outcome(n *node, command string) string {
 	return formatSorted(reply)
 }
 
-// withKeepBlock adds the option that has been the default of OVERRIDE SET and OVERRIDE DEL since 0.10.
-func withKeepBlock(command string) string {
-	isSet := strings.HasPrefix(command, "OVERRIDE SET ")
-	isDel := strings.HasPrefix(command, "OVERRIDE DEL ") && !strings.Contains(command, " BLOCK")
-	if (!isSet && !isDel) || strings.Contains(command, " KEEPBLOCK") {
-		return command
-	}
-	if before, expected, guarded := strings.Cut(command, " IF "); guarded {
-		return before + " KEEPBLOCK IF " + expected
-	}
-	return command + " KEEPBLOCK"
-}
-
 // compare wants the same outcome from both, and returns it.
 func (w *twins) compare(command string) string {
 	w.old.t.Helper()
-	want, got := w.outcome(w.old, withKeepBlock(command)), w.outcome(w.next, command)
+	want, got := w.outcome(w.old, command), w.outcome(w.next, command)
 	if got != want {
 		w.old.t.Fatalf("%s replies\n%s, want\n%s, after\n%s", command, got, want, strings.Join(w.sent, "\n"))
 	}
@@ -203,11 +190,6 @@ func TestOverridesOfTheManual(t *testing.T) {
 			t.Errorf("%s: %s", command, got)
 		}
 		w.sent = append(w.sent, command)
-		if isRaise := words[1] == "SET" && strings.IndexAny(words[4], "x+") == 0; isRaise {
-			// Since 0.10 a raise is listed as itself and not as the resulting limit, so compare only its effect.
-			w.compare(storedOverride{policy: words[2], key: words[3]}.check("2"))
-			w.compare("OVERRIDE DEL " + words[2] + " " + words[3] + " TOP")
-		}
 		w.compare("OVERRIDE FIND *")
 		if words[1] == "SET" || words[1] == "DEL" {
 			o := storedOverride{policy: words[2], key: words[3]}
@@ -240,13 +222,10 @@ func TestRandomOverrides(t *testing.T) {
 			key := pick(keys...)
 			target := policy + " " + key
 			rule, lifespan := pick(append(limits[policy], "OPEN", "BLOCK", "BLOCK")...), pick("", "", " FOR 1h", " FOR 2d")
-			if rule == "30 1h" { // since 0.10, a temporary override cannot shorten the window
-				lifespan = ""
-			}
 			command := "OVERRIDE SET " + target + " " + rule +
-				lifespan + pick("", "", " NOTE a", " NOTE b") + pick("", "", "", "", " IF BLOCK", " IF OPEN")
+				pick("", " KEEPBLOCK") + lifespan + pick("", "", " NOTE a", " NOTE b") + pick("", "", "", "", " IF BLOCK", " IF OPEN")
 			if d.IntN(5) == 0 {
-				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY", " BLOCK", " BLOCK")
+				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY", " KEEPDAY KEEPBLOCK", " BLOCK", " BLOCK")
 			}
 			w.sent = append(w.sent, command)
 			w.compare(command)

@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// These tests upgrade credentials that the release has counted under rules that no revision stored.
+// These tests upgrade credentials that 0.9 has counted under rules that no revision stored.
 
 func writeRules(t *testing.T, text string) string {
 	path := filepath.Join(t.TempDir(), "rules.yaml")
@@ -33,75 +33,75 @@ func (n *node) expectSpentAndBlocked() {
 	n.expectStatus("/q", "blocked", http.StatusTooManyRequests)
 }
 
-func TestASidecarsRulesKeepTheirKeysWhenApplied(t *testing.T) {
-	t.Parallel()
-	rules := writeRules(t, credentialRules)
-	server := newNode(t, "single")
-	server.withoutRules = true
-	server.start(newest)
-	sidecar := newNode(t, "sidecar", "--upstream", server.addr, "--decision-timeout", "10s", "--rules", rules)
-	sidecar.withoutRules = true
-	spendAndBlock(sidecar.start(newest), server)
+func TestOlderSidecarRulesKeepTheirKeysWhenApplied(t *testing.T) {
+	eachRelease(t, named("0.9"), func(t *testing.T, old *build) {
+		rules := writeRules(t, credentialRules)
+		server := newNode(t, "single")
+		server.withoutRules = true
+		server.start(old)
+		sidecar := newNode(t, "sidecar", "--upstream", server.addr, "--decision-timeout", "10s", "--rules", rules)
+		sidecar.withoutRules = true
+		spendAndBlock(sidecar.start(old), server)
 
-	sidecar.stop()
-	server.stop()
-	server.start(current)
-	testnet.Eventually(t, "the sidecar is ready", sidecar.start(current).isReady)
-	sidecar.expectSpentAndBlocked()
+		sidecar.stop()
+		server.stop()
+		server.start(current)
+		testnet.Eventually(t, "the sidecar is ready", sidecar.start(current).isReady)
+		sidecar.expectSpentAndBlocked()
 
-	out := current.run(t, "apply", writeRules(t, credentialRules+newCredentialRule), "--addr", server.addr)
-	if !strings.Contains(out, "the keys q:header:X-Api-Key=… are not hashed") {
-		t.Errorf("apply does not name the plain credential:\n%s", out)
-	}
-	testnet.Eventually(t, "the sidecar has the revision", func() bool { return sidecar.info()["revision"] == "1" })
-	sidecar.expectSpentAndBlocked()
-	server.expectSpentAndBlocked()
-	server.expect("RULES FORMS @new", "[header:X-Api-Key(sha256)=* ip=*]")
+		out := current.run(t, "apply", writeRules(t, credentialRules+newCredentialRule), "--addr", server.addr)
+		if !strings.Contains(out, "the keys q:header:X-Api-Key=… are not hashed") {
+			t.Errorf("apply does not name the plain credential:\n%s", out)
+		}
+		testnet.Eventually(t, "the sidecar has the revision", func() bool { return sidecar.info()["revision"] == "1" })
+		sidecar.expectSpentAndBlocked()
+		server.expectSpentAndBlocked()
+		server.expect("RULES FORMS @new", "[header:X-Api-Key(sha256)=* ip=*]")
+	})
 }
 
-func TestFilesWithoutAMajorityKeepTheirKeys(t *testing.T) {
-	t.Parallel()
-	d := newCluster(t)
-	for _, n := range d {
-		n.withoutRules = true
-		n.flags = append(n.flags, "--rules", writeRules(t, credentialRules+"# "+n.name+"\n- {name: "+n.name+", match: {path: /other}, policy: q}\n"))
-	}
-	d.start(newest).lead(d[0])
-	spendAndBlock(d[0], d[0])
-	for _, n := range d {
-		n.stop()
-		testnet.Eventually(t, n.String()+" is ready", n.start(current).isReady)
-	}
-	d.awaitFormatLevel()
-	for _, n := range d {
-		n.expectSpentAndBlocked()
-	}
+func TestOlderFilesWithoutAMajorityKeepTheirKeys(t *testing.T) {
+	eachRelease(t, named("0.9"), func(t *testing.T, old *build) {
+		d := newCluster(t)
+		for _, n := range d {
+			n.withoutRules = true
+			n.flags = append(n.flags, "--rules", writeRules(t, credentialRules+"# "+n.name+"\n- {name: "+n.name+", match: {path: /other}, policy: q}\n"))
+		}
+		d.start(old).lead(d[0])
+		spendAndBlock(d[0], d[0])
+		d.upgradeAtOnce().awaitFormatLevel()
+		for _, n := range d {
+			n.expectSpentAndBlocked()
+		}
+	})
 }
 
 // Plain keys that are left from before a rule said "secret:" must not make the rule store credentials again.
-func TestASecretRuleStaysHashedWithoutThatWord(t *testing.T) {
-	t.Parallel()
-	server := newNode(t, "single")
-	server.withoutRules = true
-	server.start(newest).do("POLICY SET q calendar-window 1 month; OVERRIDE SET q header:X-Api-Key=old BLOCK")
-	must(t, server.applyText(strings.Replace(credentialRules, "header:", "secret:", 1)))
-	server.expectStatus("/q", "spent", http.StatusOK)
-	server.stop()
-	must(t, server.start(current).applyText(credentialRules))
-	server.expectStatus("/q", "spent", http.StatusTooManyRequests)
+func TestOlderSecretRuleStaysHashedWithoutThatWord(t *testing.T) {
+	eachRelease(t, named("0.9"), func(t *testing.T, old *build) {
+		server := newNode(t, "single")
+		server.withoutRules = true
+		server.start(old).do("POLICY SET q calendar-window 1 month; OVERRIDE SET q header:X-Api-Key=old BLOCK")
+		must(t, server.applyText(strings.Replace(credentialRules, "header:", "secret:", 1)))
+		server.expectStatus("/q", "spent", http.StatusOK)
+		server.stop()
+		must(t, server.start(current).applyText(credentialRules))
+		server.expectStatus("/q", "spent", http.StatusTooManyRequests)
+	})
 }
 
-func TestASentLimitKeepsItsKeysUnderANewDescriptor(t *testing.T) {
-	t.Parallel()
-	const descriptors = "domain: shop\ndescriptors:\n- {key: %s, rate_limit: {unit: day, requests_per_unit: 1}}\n"
-	const body = `{"domain": "shop", "descriptors": [{"entries": [{"key": "api_key", "value": "k"}], "limit": {"requests_per_unit": 1, "unit": "DAY"}}]}`
-	server := newNode(t, "single")
-	server.withoutRules = true
-	must(t, server.start(newest).applyText(fmt.Sprintf(descriptors, "user")))
-	server.do("OVERRIDE SET @shop shop,api_key=k BLOCK")
-	server.stop()
-	must(t, server.start(current).applyText(fmt.Sprintf(descriptors, "api_key")))
-	if reply, _ := server.request(server.http+"/json", body); reply.StatusCode != http.StatusTooManyRequests {
-		t.Errorf("the blocked key gets %d", reply.StatusCode)
-	}
+func TestOlderSentLimitKeepsItsKeysUnderANewDescriptor(t *testing.T) {
+	eachRelease(t, named("0.9"), func(t *testing.T, old *build) {
+		const descriptors = "domain: shop\ndescriptors:\n- {key: %s, rate_limit: {unit: day, requests_per_unit: 1}}\n"
+		const body = `{"domain": "shop", "descriptors": [{"entries": [{"key": "api_key", "value": "k"}], "limit": {"requests_per_unit": 1, "unit": "DAY"}}]}`
+		server := newNode(t, "single")
+		server.withoutRules = true
+		must(t, server.start(old).applyText(fmt.Sprintf(descriptors, "user")))
+		server.do("OVERRIDE SET @shop shop,api_key=k BLOCK")
+		server.stop()
+		must(t, server.start(current).applyText(fmt.Sprintf(descriptors, "api_key")))
+		if reply, _ := server.request(server.http+"/json", body); reply.StatusCode != http.StatusTooManyRequests {
+			t.Errorf("the blocked key gets %d", reply.StatusCode)
+		}
+	})
 }

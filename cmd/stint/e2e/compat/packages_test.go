@@ -194,7 +194,6 @@ func installPython(dir string) error {
 	args := []string{"-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target", "lib"}
 	// The script names imports every module, and three of them import their framework.
 	args = append(args, matches(`"((?:django|fastapi|flask)==[^"]+)"`, string(manifest))...)
-	args = append(args, "redis==8.2.1") // the release's package needs it, up to 0.9
 	_, err = tool(dir, nil, python, append(args, matches(`"([^"]+)"`, list)...)...)
 	return err
 }

@@ -62,31 +62,26 @@ func TestReceiptsData(t *testing.T) {
 	}
 }
 
-// TestReceiptsOfRelease has one build leave a history of two periods and an open receipt of the first, and crash. The
-// other build must settle that receipt in its own period.
+// TestReceiptsOfRelease has a release leave a history of two periods and an open receipt of the first, and crash. The
+// current build must settle that receipt in its own period.
 func TestReceiptsOfRelease(t *testing.T) {
 	const (
 		nextDay = "DEBUG CLOCK 1592265600000000000" // 2020-06-16 00:00 UTC
 		periods = "[[2020-06-16 1592265600000 1592352000000 7 100 93 0] [2020-06-15 1592179200000 1592265600000 %d 100 %d 0]]"
 	)
 	eachRelease(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
-		crash := func(d deployment, writer, reader *build) {
+		for _, mode := range []string{"single", "strict"} {
+			d := modes[mode](t)
 			n := d[0]
-			d.start(writer)
+			d.start(old)
 			n.do("POLICY SET p calendar-window 100 day HISTORY 3; LIMIT p k 10; CHECK p k 30 ID open TTL 1d; " + nextDay + "; LIMIT p k 7")
 			n.kill()
-			d.start(reader)
+			d.start(current)
 			n.do(nextDay)
 			n.expectReleased("USAGE p k", fmt.Sprintf(periods, 40, 60))
 			n.do("SETTLE p:k open 5")
 			n.expectReleased("USAGE p k", fmt.Sprintf(periods, 15, 85))
 			d.stop()
-		}
-		for _, mode := range []string{"single", "strict"} {
-			crash(modes[mode](t), old, current)
-			if old.readsCurrent() {
-				crash(modes[mode](t), current, old)
-			}
 		}
 	})
 }

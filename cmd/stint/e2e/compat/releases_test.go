@@ -9,11 +9,12 @@
 // A new release gets a line in releases, with its format level. State that must survive every kind of upgrade goes into
 // stateCases, and a request to a mixed cluster into pipelines, checkPipelines or frontEnds.
 //
-// With -short, a costly test runs with one release: see eachReleaseCostly.
+// With -short, only the newest release is built. The names of the tests that need an older one begin with TestOlder.
 package compat
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -38,6 +39,7 @@ var releases = []*build{
 	{name: "0.7", commit: "bf4c741", level: 15},
 	{name: "0.8", commit: "4b2967a", level: 15},
 	{name: "0.9", commit: "4627e1d", level: 16},
+	{name: "0.10", commit: "f0b016e2", level: 17},
 }
 
 // newest is the release that the working tree must work with, and whose names it must keep.
@@ -72,43 +74,40 @@ type build struct {
 // Filters for eachRelease.
 func every(*build) bool { return true }
 
-func from(level int) func(*build) bool  { return func(old *build) bool { return old.level >= level } }
-func below(level int) func(*build) bool { return func(old *build) bool { return old.level < level } }
+func from(level int) func(*build) bool    { return func(old *build) bool { return old.level >= level } }
+func named(name string) func(*build) bool { return func(old *build) bool { return old.name == name } }
 
 // tooOld selects the releases whose nodes the working tree rejects at the handshake.
-var tooOld = below(secretsLevel)
-
-// readsCurrent reports whether a release must open all that the working tree writes, so that a rollback is always possible.
-func (b *build) readsCurrent() bool { return b == newest && b.level == current.level }
+func tooOld(old *build) bool { return old != newest }
 
 // rollsBack reports whether a release opens what the working tree has left in a mode after an orderly stop, if that
-// has used only the release's features. A Raft group and a journal have the newest level, and a state file the one
-// that its data needs.
+// has used only the release's features. A Raft group has the highest level, and a state file the one that its data needs.
 func (b *build) rollsBack(mode string) bool {
-	return b.readsCurrent() || (b == newest && mode == "single")
+	return b == newest && (mode == "single" || b.level == current.level)
 }
 
-func releasesThat(selects func(*build) bool) []*build {
-	return slices.DeleteFunc(slices.Clone(releases), func(old *build) bool { return !selects(old) })
+// builtReleases returns the releases that this run has.
+func builtReleases() []*build {
+	if testing.Short() {
+		return []*build{newest}
+	}
+	return releases
 }
 
 // eachRelease runs f as a parallel subtest for each release that a filter selects.
 func eachRelease(t *testing.T, selects func(*build) bool, f func(t *testing.T, old *build)) {
 	t.Parallel()
-	selected := releasesThat(selects)
-	if len(selected) == 0 {
+	if !slices.ContainsFunc(releases, selects) {
 		t.Fatal("no release is selected")
 	}
-	for _, old := range selected {
-		parallel(t, old.name, func(t *testing.T) { f(t, old) })
+	if !slices.ContainsFunc(builtReleases(), selects) {
+		t.Skip("needs an older release, which -short does not build")
 	}
-}
-
-// eachReleaseCostly is eachRelease for a test that starts a cluster, or takes seconds of CPU time. With -short, the test
-// runs only with the last release that the filter selects.
-func eachReleaseCostly(t *testing.T, selects func(*build) bool, f func(t *testing.T, old *build)) {
-	selected := releasesThat(selects)
-	eachRelease(t, func(old *build) bool { return selects(old) && (!testing.Short() || old == selected[len(selected)-1]) }, f)
+	for _, old := range builtReleases() {
+		if selects(old) {
+			parallel(t, old.name, func(t *testing.T) { f(t, old) })
+		}
+	}
 }
 
 func parallel(t *testing.T, name string, f func(t *testing.T)) {
@@ -125,6 +124,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	flag.Parse()
 	if err := buildReleases(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

@@ -15,10 +15,10 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// TestShardsGainRevisions upgrades the shards of a release without revisions. Its nodes have files of all three kinds,
+// TestOlderShardsGainRevisions upgrades the shards of a release without revisions. Its nodes have files of all three kinds,
 // which become the first revision.
-func TestShardsGainRevisions(t *testing.T) {
-	eachReleaseCostly(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.RevisionsLevel }, func(t *testing.T, old *build) {
+func TestOlderShardsGainRevisions(t *testing.T) {
+	eachRelease(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.RevisionsLevel }, func(t *testing.T, old *build) {
 		const (
 			outdated = "policies: {filed: {capacity: 1000, rate: 1/d}}\n"
 			edited   = "policies: {filed: {capacity: 10, rate: 1/d}, spare: {capacity: 5, rate: 1/d}}\n"

@@ -16,14 +16,14 @@ func TestSeededBreaks(t *testing.T) {
 	for _, b := range []struct{ name, file, from, to, test, want string }{
 		{"flag", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "CLI", "lost flags of serve: --http-headers"},
 		{"config key", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys", "lost config keys: http-headers"},
-		{"forwarded reply", "cluster/forward_encoding.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/rolling", "wrong reply from n1 (0.9) in RESP3"},
+		{"forwarded reply", "cluster/forward_encoding.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/rolling", "wrong reply from n1 (0.10) in RESP3"},
 		// Nodes of one build still understand each other, so no other test notices.
 		{"forwarded reply header", "cluster/forward.go", "const replyHeaderSize = 5", "const replyHeaderSize = 6", "Upgrade/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
-		{"handshake", "cluster/internal/port/handshake_format.go", "minVersion = 11", "minVersion = 10", "TooOld/0.8", "want CLUSTERDOWN"},
-		{"marker", "cluster/forward_encoding.go", "bytes.TrimPrefix(payload, []byte(newArgsMarker))", "bytes.Clone(payload)", "BlockedAddress/cluster", "n2 (0.9) lets a blocked address pass"},
+		{"handshake", "cluster/internal/port/handshake_format.go", "minVersion = 12", "minVersion = 11", "OlderNodesAreRejected/0.9", "want CLUSTERDOWN"},
+		{"confirmed erasure", "engine/store/stats_query.go", "c.ErasedTraces = true", "c.ErasedTraces = false", "Erase", "n2 (0.10) replies [] to ERASE TRACES"},
 		{"old key name", "server/internal/dispatch/legacykey.go", "legacyStatus > currentStatus", "legacyStatus < currentStatus", "Data$/0.3/single", "200 for the blocked X-Real-Ip"},
-		{"counter migration", "server/rules/migrate.go", "len(m.unmigrated) == 0", "len(m.unmigrated) >= 0", "CountersMove", "the counter has moved"},
-		{"stored value", "engine/limit/value_codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data$/0.1/single", "single (current) has exited"},
+		{"counter migration", "server/rules/migrate.go", "len(m.unmigrated) == 0", "len(m.unmigrated) >= 0", "OlderCountersMove", "the counter has moved"},
+		{"stored value", "engine/limit/value_codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data$/0.1$/single", "single (current) has exited"},
 		{"metric", "server/internal/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/cluster", "lost metrics of n1: stint_raft_format_level"},
 		{"route", "server/internal/httpapi/handler.go", `"/check403"`, `"/forbid"`, "Names/single", "lost routes of single: http /check403"},
 	} {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
@@ -77,15 +76,15 @@ func TestShardsUpgrade(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	newest.run(t, "backup", backup, "--from", second.addr)
 
-	roll := func(b *build, nodes ...*node) {
-		load.during(fmt.Sprint(nodes, " to ", b.name), all, mayFail, func() {
+	roll := func(nodes ...*node) {
+		load.during(fmt.Sprint("upgrading ", nodes), all, mayFail, func() {
 			for _, n := range nodes {
 				if n == second {
 					n.stop()
 				} else {
 					n.kill()
 				}
-				n.start(b)
+				n.start(current)
 				all.awaitHealthy()
 			}
 		})
@@ -115,35 +114,18 @@ func TestShardsUpgrade(t *testing.T) {
 		verify(all)
 	}
 
-	roll(current, d[2])
+	roll(d[2])
 	remove(d[2], add(d[2], newest))
 	traffic.acrossNodes(deployment{d[0], d[2], second})
-	roll(current, second)
+	roll(second)
 	added := add(d[0], current)
 	traffic.acrossNodes(deployment{d[0], d[2], second})
-	// The new shard has written values of the current level, so its slots wait for shard 1, and keep deciding.
-	load.during("a move to a shard of a lower level", all, mustAnswer, func() {
-		testnet.Eventually(t, added.String()+" holds its slots back", func() bool {
-			d[0].do(fmt.Sprint("SHARDS REMOVE ", shards, " TOKEN test"))
-			return strings.Contains(added.log(), "shard 1 has not reported that level")
-		})
-		d[0].do("SHARDS STOP")
-	})
-	roll(current, d[0], d[1])
+	roll(d[0], d[1])
 	d.awaitFormatLevel()
 	d.lead(d[0])
 	remove(d[0], added)
 
-	restore := func(b *build, backup string) {
-		merged := newStrict(t)
-		b.run(t, "restore", backup, "--dir", merged[0].dir)
-		verify(merged.start(b))
-		merged.stop()
-	}
-	restore(current, backup)
-	if newest.readsCurrent() {
-		current.run(t, "backup", backup+".new", "--from", d[0].addr)
-		restore(newest, backup+".new")
-		roll(newest, all...)
-	}
+	merged := newStrict(t)
+	current.run(t, "restore", backup, "--dir", merged[0].dir)
+	verify(merged.start(current))
 }

@@ -97,6 +97,12 @@ var stateCases = []stateCase{
 	{"--http-previous-token-file", keptComputedRates},
 	{"--http-previous-token-file", keptUndo},
 
+	// Soft tiers, reports, the insertion order and the log as the default window were released together with ERASE.
+	{"ERASE", keptExactly(softPlans+"; LIMIT plans@pro k 8", replies{"LIMIT plans@pro k PEEK": "[1 5 -3 0 1339200000 ok]"})},
+	{"ERASE", kept("WINDOW default 10 1d 4", "WINDOW default 10 1d PEEK")},
+	{"ERASE", kept("HSET fields b 1 a 2; SADD members b a", "HGETALL fields", "SMEMBERS members")},
+	{"ERASE", keptErasure},
+
 	{"GAP", keptAcceptedGap},
 	{"UNRECORDED", keptExactly("UNRECORDED ADD plan sidecar 1 1592222400000 3 30 1 2 20", replies{
 		"UNRECORDED GET plan": "[2020-06-01 2020-06-30 3 30 1 2 20 0]",

@@ -26,7 +26,8 @@ var pipelines = []string{
 	"LIMIT three @a 3; LIMIT three @a; LIMITALL three @b 1 fixed-window:2:1h @b 2; LIMITALL three @a 1 three @b 1",
 	"POLICY SET @p 1 1/h; OVERRIDE SET @p k BLOCK; LIMIT @p k; OVERRIDE DEL @p k BLOCK; LIMIT @p k; POLICY DEL @p",
 	"HSET @h f 1; HGETALL @h; ZADD @z 1.5 m; ZSCORE @z m; GET @none; GET @h",
-	"HSET @fields b 1 a 2; HMGET @fields a b; SADD @members b a; SCARD @members", // their insertion order must wait for its level
+	"HSET @fields b 1 a 2; HGETALL @fields; SADD @members b a; SMEMBERS @members",
+	"WINDOW @a 2 1h; WINDOW @a 2 1h 2; TYPE @a",
 	"SELECT 3; INCR @n; SELECT 0; GET @n",
 	"SETRANGE @long 40000 x; GET @long; GET @long; GET @long; INCR @n; DEL @long", // the leader ends this batch early
 	"MULTI; INCR @n; PING; HSET @h f 1; HGETALL @h; LIMIT three @a; OVERRIDE GET three @a; ZADD @z 1 m; SELECT 2; INCR @n; EXEC",

@@ -20,24 +20,18 @@ var keptUndo = keptExactly("POLICY SET restored calendar-window 100 month HISTOR
 	"LIMIT trial idle PEEK":    "[1 500 400 0 17236800000 ok]",
 })
 
-// TestUndoOfRelease has one build leave the state of keptUndo, and crash. The other build must renew both keys in the
+// TestUndoOfRelease has a release leave the state of keptUndo, and crash. The current build must renew both keys in the
 // next month.
 func TestUndoOfRelease(t *testing.T) {
 	eachRelease(t, hasUndo, func(t *testing.T, old *build) {
-		crash := func(writer, reader *build) {
-			n := newNode(t, "single").start(writer)
-			keptUndo(n)
-			n.kill()
-			n.clock = inJuly
-			n.start(reader)
-			n.expect("LIMIT restored idle 3", "[1 100 97 ")
-			n.expect("USAGE restored idle", juneRow+"100 100 0 ")
-			n.expect("LIMIT trial idle 3", "[1 100 97 ")
-			n.stop()
-		}
-		crash(old, current)
-		if old.readsCurrent() {
-			crash(current, old)
-		}
+		n := newNode(t, "single").start(old)
+		keptUndo(n)
+		n.kill()
+		n.clock = inJuly
+		n.start(current)
+		n.expect("LIMIT restored idle 3", "[1 100 97 ")
+		n.expect("USAGE restored idle", juneRow+"100 100 0 ")
+		n.expect("LIMIT trial idle 3", "[1 100 97 ")
+		n.stop()
 	})
 }

@@ -42,8 +42,8 @@ const (
 	root      = "../../../.."
 	chartPath = "cmd/stint/package/helm"
 
-	// oldRelease is the release whose installations must upgrade: 0.9.
-	oldRelease = "4627e1d"
+	// oldRelease is the release whose installations must upgrade: 0.10.
+	oldRelease = "f0b016e2"
 	oldImage   = "localhost/stint:" + oldRelease
 )
 

@@ -11,9 +11,6 @@ func TestAnOverrideSaysThatTheKeyIsStillBlocked(t *testing.T) {
 	d.want("block q:bad", "!still blocked")
 	for _, args := range []string{"5000", "6000 --keep-block", "x2 --for 1h", "--end", "open --for 1h", "open", "--end"} {
 		d.want("override q:bad "+args, stillBlocked, "exit 0")
-		if !strings.Contains(d.sent.String(), "KEEPBLOCK") {
-			t.Errorf("override %s does not send KEEPBLOCK, so a 0.9 server would lift the block", args)
-		}
 		d.want("call LIMIT q bad", "blocked")
 	}
 	d.want("override q:bad --end", "stint unblock q:bad", "exit 1")

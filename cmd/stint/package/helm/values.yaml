@@ -5,7 +5,7 @@
 # its log stays for an hour. After a failed rollback, Helm reports "another operation is in progress" until
 # you roll back to a good revision. Nothing checks a Secret when you edit it.
 
-# The image that you have built and pushed, such as registry.example.com/stint:0.10.0.
+# The image that you have built and pushed, such as registry.example.com/stint:0.11.0.
 # It must be of the same version as this chart.
 image: ""
 imagePullPolicy: ""

@@ -35,7 +35,7 @@ func words(line string) [][]byte { return bytes.Fields([]byte(line)) }
 
 // The package has special cases for these commands, which a rename would turn off.
 func TestTablesNameCommandsThatExist(t *testing.T) {
-	for _, name := range []string{"inspect", "usagescan", "unrecorded|get", "client|setinfo"} {
+	for _, name := range []string{"inspect", "client|setinfo"} {
 		if table.Named([]byte(name)) == nil {
 			t.Errorf("there is no command %s", name)
 		}

@@ -2,7 +2,6 @@ package introspect
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
@@ -17,12 +16,7 @@ func (s *Server) runEraseTraces(c *command.ConnCtx) {
 		c.W.Error(command.ErrInvalid("key", key, "1 to 4096 bytes"))
 		return
 	}
-	nodes, missing := s.queryAllNodes(store.Query{EraseTraces: key})
-	for _, n := range nodes {
-		if !n.ErasedTraces {
-			missing = append(missing, fmt.Sprintf("(%s is missing: the node is too old to erase a key)", n.Node))
-		}
-	}
+	_, missing := s.queryAllNodes(store.Query{EraseTraces: key})
 	c.W.Value(missing)
 }
 

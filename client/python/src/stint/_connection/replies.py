@@ -73,7 +73,7 @@ def affects_some_keys(error: StintError) -> bool:
 def identify_shard(error: StintError) -> str:
     """Returns a name for the shard of an error that affects some keys.
 
-    A node of 0.9 does not give the number of its own shard, which the rest of the text then stands for.
+    If the error names no shard, the rest of its text stands for one.
     """
     reason = str(error).partition(_SOME_KEYS)[2]
     named = re.search(r"\bshard \d+", reason)

@@ -25,7 +25,7 @@ MAX_EARLY = MAX_RATE // 2  # how many of them may be sent ahead of their round, 
 # In seconds:
 INTERVAL = 1.0  # between rounds
 MIN_PAUSE = 0.05  # between writes, so that the first reports of a burst share their commands
-REJECTED_PAUSE = 10.0  # after a rejection, as by a server that is too old for reports
+REJECTED_PAUSE = 10.0  # after a rejection, as for a missing permission
 FLUSH_TIMEOUT = 1.0  # how long closing and exiting wait for the last round
 IDLE_TIMEOUT = 10.0  # time without reports after which the thread exits and the connection is closed
 
