@@ -18,7 +18,11 @@ class API(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.server.requests.append(self.headers)
-        self.server.bodies.append((self.command, self.path, self.read_body()))
+        try:
+            length = self.read_body()
+        except (ValueError, ConnectionResetError):  # the gateway has aborted a chunked body
+            return
+        self.server.bodies.append((self.command, self.path, length))
         self.send_response(200)
         self.send_header("Content-Length", "0")
         for name, value in self.server.response_headers.items():

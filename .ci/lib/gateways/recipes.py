@@ -72,7 +72,12 @@ def documented(pattern: str, indent: int = 0) -> str:
 
 
 def start_gateway(stack, name, changes, ports, folder, recipe=None, long_timeouts=True):
-    """Starts a gateway with its file or another recipe, in which it makes the changes, and returns its port.
+    """Returns the port of the gateway that start_gateway_server starts."""
+    return start_gateway_server(stack, name, changes, ports, folder, recipe, long_timeouts).ports[0]
+
+
+def start_gateway_server(stack, name, changes, ports, folder, recipe=None, long_timeouts=True):
+    """Starts a gateway with its file or another recipe, in which it makes the changes, and returns its Server.
 
     ports maps the usual ports of stint and the API to those of this run. Envoy serves its admin port at ports["9901"].
     If ports has a second node, the lines for a cluster are uncommented.
@@ -108,7 +113,7 @@ def start_gateway(stack, name, changes, ports, folder, recipe=None, long_timeout
     for file, text in files.items():
         (home / file).write_text(re.sub(usual, lambda found: str(ports[found[0]]), text))
     environment = os.environ | {"XDG_CONFIG_HOME": str(home), "XDG_DATA_HOME": str(home)}  # Caddy writes there
-    Server(stack, home, gateway.command.split(), port, env=environment).start()
+    server = Server(stack, home, gateway.command.split(), port, env=environment).start()
     if name == "Traefik":  # it listens before it has read its routes
         eventually("Traefik has its routes", lambda: Caller(name, port, 0, 250).ask().status != 404)
-    return port
+    return server

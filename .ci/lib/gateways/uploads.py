@@ -23,6 +23,7 @@ UPLOADS, USUALLY_BODILESS = ["POST", "REPORT"], ["GET", "DELETE"]
 # With these protocols, a shipped file cannot tell whether a GET or DELETE without a length has a body.
 BLIND = {("nginx", HTTP2), ("Caddy", HTTP1), ("Caddy", HTTP2), ("Envoy", HTTP1), ("Envoy", HTTP2)}
 CURL_STREAM_RESET = 52, 92  # exit codes
+BODY_LIMIT_REJECTIONS = "411", "413", "reset"  # with the commented lines of nginx and Caddy
 TARGET = "/a%2Fb/c?d=%20e"  # it must reach the API as it is
 # What makes a gateway speak HTTP/2 without TLS. The others do so anyway.
 ENABLE_HTTP2 = {"nginx": [(":8080;", ":8080 http2;")], "Caddy": [("admin off", "admin off\n\tservers {\n\t\tprotocols h1 h2c\n\t}")]}
@@ -50,19 +51,26 @@ def check_cost(port, caller, body, headers, status, cost):
         raise Failure(f"status {answer.status} and cost {charged}, want {status} and {cost}")
 
 
-def send_with_curl(caller, protocol, method, options, length):
+def curl_command(protocol, method, headers, options, url):
+    header_options = [f"-H{name}: {value}" for name, value in headers.items()]
+    return ["curl", "-q", "-s", "--noproxy", "*", protocol, "-X", method, *header_options, "-H", "Expect:",
+            "-o", "/dev/null", "-w", "%{http_code}", *options, url]
+
+
+def read_status(curl, protocol):
     """Returns the status, which is "reset" if the gateway resets the stream after its response and curl notices that first."""
-    headers = [f"-H{name}: {value}" for name, value in (caller.authorization | caller.key).items()]
-    curl = subprocess.run(
-        ["curl", "-q", "-s", "--noproxy", "*", protocol, "-X", method, *headers, "-H", "Expect:",
-         "-o", "/dev/null", "-w", "%{http_code}", *options, f"http://127.0.0.1:{caller.port}{TARGET}"],
-        input="x" * length, capture_output=True, text=True, timeout=DEADLINE, check=False)
     return "reset" if protocol == HTTP2 and curl.returncode in CURL_STREAM_RESET else curl.stdout
+
+
+def send_with_curl(caller, protocol, method, options, length):
+    command = curl_command(protocol, method, caller.authorization | caller.key, options, f"http://127.0.0.1:{caller.port}{TARGET}")
+    curl = subprocess.run(command, input="x" * length, capture_output=True, text=True, timeout=DEADLINE, check=False)
+    return read_status(curl, protocol)
 
 
 def check_framing(port, api, caller, protocol, methods, rejections=("411", "reset")):
     """With each method, a body is charged in full or does not reach the API, and an empty request passes."""
-    max_rejected_cost = 1 if "413" in rejections else 0  # nginx's 413 comes after the check
+    max_rejected_cost = 1 if "413" in rejections else 0  # a 413 comes after the check
     for method in methods:
         empty = [] if method in USUALLY_BODILESS else ["-H", "Content-Length: 0"]
         for length, options in (0, empty), (700, ["--data-binary", "@-"]), (700, UNSIZED):
@@ -104,12 +112,12 @@ def check_rejection(caller):
 
 
 def check_uncharged_path(api, caller, protocol):
-    """Where no rule charges by length, an unsized body reaches the API whole."""
-    for method in "GET", "POST":
+    """Where no rule charges by length, a request without a length reaches the API whole, with or without a body."""
+    for method, options, length in ("GET", UNSIZED, 700), ("POST", UNSIZED, 700), ("POST", [], 0):
         api.bodies.clear()
-        status = send_with_curl(caller, protocol, method, [*UNSIZED, "--request-target", "/free"], 700)
-        if (status, api.bodies) != ("200", [(method, "/free", 700)]):
-            raise Failure(f"{method}: status {status}, and the API got {api.bodies}")
+        status = send_with_curl(caller, protocol, method, [*options, "--request-target", "/free"], length)
+        if (status, api.bodies) != ("200", [(method, "/free", length)]):
+            raise Failure(f"{method} {options}: status {status}, and the API got {api.bodies}")
 
 
 def check_plain_get(port, caller, protocol):
@@ -122,12 +130,14 @@ def check_plain_get(port, caller, protocol):
 
 
 def check_bare_post(port, api, caller, protocol):
-    """A POST without a body and without a length costs 1."""
+    """A POST without a body and without a length costs 1 if the gateway can tell that it is empty, and otherwise gets 411."""
     api.bodies.clear()
     before = read_remaining(port, caller)
     status = send_with_curl(caller, protocol, "POST", [], 0)
     charged = before - read_remaining(port, caller)
-    if (status, charged, api.bodies) != ("200", 1, [("POST", TARGET, 0)]):
+    known_empty = protocol == HTTP1 and caller.name != "Caddy"
+    wanted = ("200", 1, [("POST", TARGET, 0)]) if known_empty else ("411", 0, [])
+    if (status, charged, api.bodies) != wanted:
         raise Failure(f"status {status}, cost {charged}, and the API got {api.bodies}")
 
 
@@ -179,15 +189,15 @@ def test(stack, folder, report):
             methods = UPLOADS if (name, protocol) in BLIND else UPLOADS + USUALLY_BODILESS
             report(f"{name} lets no body pass uncharged with {protocol}", check_framing, port, api, caller, protocol, methods)
             report(f"{name} lets none of ten unsized uploads pass a spent limit with {protocol}", check_spent_limit, port, api, caller, protocol)
-            if name == "Caddy" or (protocol == HTTP1 and name in ("nginx", "HAProxy")):
-                report(f"{name} takes a POST without a body or a length with {protocol}", check_bare_post, port, api, caller, protocol)
+            if name in ("nginx", "Caddy", "HAProxy"):
+                report(f"{name} treats a POST without a body or a length as documented with {protocol}", check_bare_post, port, api, caller, protocol)
             report(f"{name} passes unsized bodies that no rule charges with {protocol}", check_uncharged_path, api, caller, protocol)
 
     for name in "nginx", "Caddy":
         callers = start_for_protocols(name, [commented_lines(name)])
         for protocol, caller in callers.items():
             report(f"{name} with its commented lines covers every method with {protocol}",
-                   check_framing, port, api, caller, protocol, UPLOADS + USUALLY_BODILESS, ("411", "413", "reset"))
+                   check_framing, port, api, caller, protocol, UPLOADS + USUALLY_BODILESS, BODY_LIMIT_REJECTIONS)
         report(f"{name} then still denies", check_denial, port, callers[HTTP1])
     report("no known length causes a warning", check_causes, folder / "log", [])
 
