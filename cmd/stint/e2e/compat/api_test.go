@@ -4,6 +4,7 @@ package compat
 
 import (
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -62,9 +63,15 @@ func TestGoExamples(t *testing.T) {
 	for _, file := range strings.Fields(files) {
 		text, err := tool(root, nil, "git", "show", file)
 		must(t, err)
-		path := filepath.Join(t.TempDir(), "example_test.go")
-		must(t, os.WriteFile(path, []byte(text), 0o600))
-		out, err := tool(root, nil, "go", "test", "-vet=off", "-count=1", "-v", path)
+		dir := t.TempDir()
+		pkg := path.Dir(file)
+		if _, err := tool(root, nil, "git", "cat-file", "-e", pkg+"/testdata"); err == nil {
+			must(t, os.Mkdir(filepath.Join(dir, "testdata"), 0o755))
+			must(t, extract(pkg+"/testdata", filepath.Join(dir, "testdata")))
+		}
+		example := filepath.Join(dir, "example_test.go")
+		must(t, os.WriteFile(example, []byte(text), 0o600))
+		out, err := tool(root, nil, "go", "test", "-vet=off", "-count=1", "-v", example)
 		passed, withOutput := strings.Count(out, "--- PASS: Example"), strings.Count(text, "// Output:")
 		if err != nil || passed != withOutput {
 			t.Errorf("%d of the %d examples in %s pass: %v\n%s", passed, withOutput, file, err, out)

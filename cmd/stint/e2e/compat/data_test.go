@@ -106,6 +106,7 @@ func TestShardsData(t *testing.T) {
 		first, second := newCluster(t).start(old), newShard(t, "second", old)
 		first.awaitFormatLevel()
 		verify, load := first.fill(), newLoad(first[0])
+		first[0].acceptUnrecordedUsage()
 		first[0].mustShards("add", second.addr, "--force")
 		first[0].mustShards("rebalance")
 		all := append(slices.Clone(first), second)

@@ -7,10 +7,15 @@ import (
 	"testing"
 )
 
-// keptErasure is a stateCase. Only the erasure's marker keeps the open receipt from bringing the key back.
+// keptErasure is a stateCase with two running requests. Only the erasure's marker keeps a report from bringing its key
+// back.
 func keptErasure(old *node) func(*node) {
-	old.do("POLICY SET erased calendar-window 100 month HISTORY 2; LIMIT erased acme 5 ID open TTL 1d; ERASE RECORDS erased:acme")
-	return func(n *node) { n.expect("SETTLE erased:acme open 9; EXISTS erased:acme", "0") }
+	old.do("POLICY SET erased calendar-window 100 month HISTORY 2; LIMITALL erased gone 5 ID open erased stays 5 ID open TTL 1d")
+	old.do("ERASE RECORDS erased:gone")
+	return func(n *node) {
+		n.expect("SETTLE erased:gone open 9 erased:stays open 9 REPORT", "[0 1]")
+		n.expect("EXISTS erased:gone", "0")
+	}
 }
 
 // TestErase erases a key through each node of a mixed cluster, whichever build leads.

@@ -3,10 +3,14 @@
 package compat
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -19,6 +23,41 @@ const (
 	openFlushGap     = "[" + flushGapFields + " accepted_ms 0 note ]"
 	acceptedFlushGap = "[" + flushGapFields + " accepted_ms 1592222400000 note ticket]"
 )
+
+func gapField(gap any, name string) any {
+	fields := gap.([]any)
+	return fields[slices.Index(fields, any(name))+1]
+}
+
+// openGaps returns the entries of GAP LIST that nobody has accepted.
+func (n *node) openGaps() []any {
+	isAccepted := func(gap any) bool { return gapField(gap, "accepted_ms").(int64) > 0 }
+	return slices.DeleteFunc(n.do("GAP LIST").([]any), isAccepted)
+}
+
+func (n *node) expectNoOpenGap() {
+	n.t.Helper()
+	if gaps := n.openGaps(); len(gaps) > 0 {
+		n.t.Errorf("%s has the gaps %v", n, gaps)
+	}
+}
+
+// acceptStartGap accepts the time before a new installation, if the running build counts that as a gap.
+func (n *node) acceptStartGap() {
+	if n.build.level < policy.DefaultsLevel {
+		return
+	}
+	began, err := strconv.ParseInt(cmp.Or(n.clock, frozenAt), 10, 64)
+	must(n.t, err)
+	n.awaitReply("GAP ACCEPT start-"+time.Unix(0, began).UTC().Format("20060102T150405Z"), "1")
+}
+
+// acceptUnrecordedUsage accepts the counts of stateCases, if the running build reports them in stint status.
+func (n *node) acceptUnrecordedUsage() {
+	if n.build.level >= policy.DefaultsLevel {
+		n.expect("GAP ACCEPT unrecorded-20200601-plan-4", "1")
+	}
+}
 
 // keptAcceptedGap is a stateCase. An open gap would fail stint status, for which the upgrades of shards wait.
 func keptAcceptedGap(old *node) func(*node) {
@@ -46,6 +85,7 @@ func TestGapsOfRelease(t *testing.T) {
 					d.awaitFormatLevel() // until then, a flush leaves no gap
 				}
 				n := d[0]
+				n.acceptStartGap()
 				n.do(flushUsage)
 				backup := filepath.Join(t.TempDir(), "backup")
 				old.run(t, "backup", backup, "--from", n.addr)
@@ -65,7 +105,8 @@ func TestGapsOfRelease(t *testing.T) {
 				if len(d) > 1 {
 					d.lead(d[1]) // it has applied what n has written
 				}
-				n.expect("GAP LIST", "["+acceptedFlushGap+"]")
+				n.expect("GAP LIST", acceptedFlushGap)
+				n.expectNoOpenGap()
 				current.run(t, "usage", "flushed", "--db", "11", "--addr", n.addr)
 
 				restored := create(t)
@@ -81,6 +122,7 @@ func TestGracePeriodOfRelease(t *testing.T) {
 	eachRelease(t, from(policy.InvoiceLevel), func(t *testing.T, old *build) {
 		const setHistory = "POLICY SET p calendar-window 9 day HISTORY "
 		n := newNode(t, "single").start(old)
+		n.acceptStartGap()
 		n.do(setHistory + "3; LIMIT p k 2; " + setHistory + "0")
 		n.stop()
 		n.start(current).do("LIMIT p k 3; DEBUG CLOCK 1592265600000000000; LIMIT p k 1; " + setHistory + "3") // the next midnight
@@ -89,7 +131,7 @@ func TestGracePeriodOfRelease(t *testing.T) {
 			settled = "0"
 		}
 		n.expect("USAGE p k", "[[2020-06-16 1592265600000 1592352000000 1 9 8 0 0 0 0 0] [2020-06-15 1592179200000 1592265600000 5 9 4 0 0 0 "+settled+" 0]]")
-		n.expect("GAP LIST", "[]")
+		n.expectNoOpenGap()
 	})
 }
 

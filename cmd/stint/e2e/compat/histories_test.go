@@ -50,6 +50,8 @@ func billForAYear(t *testing.T, old *build, d deployment) *billing {
 	}
 	b.twin.start(old)
 	d.start(old)
+	b.twin.acceptStartGap()
+	d[0].acceptStartGap()
 	year := billedPolicies + "; LIMITALL daily gone 7 monthly gone 7"
 	if b.hasGrants() {
 		year += "; POLICY SET credits calendar-window 0 lifetime"
@@ -156,20 +158,10 @@ func (b *billing) verify(when string) {
 	}
 	b.verifyExports(when, "daily --period 2020", "monthly --period 2019-07 --ended", "monthly")
 	if n.build == current && !slices.ContainsFunc(b.d, func(n *node) bool { return n.build != current }) {
-		if gaps := n.do("GAP LIST").([]any); slices.ContainsFunc(gaps, isOpenGap) {
+		if gaps := n.openGaps(); len(gaps) > 0 {
 			b.t.Fatalf("%s, %s has the gaps %v", when, n, gaps)
 		}
 	}
-}
-
-func gapField(gap any, name string) any {
-	fields := gap.([]any)
-	return fields[slices.Index(fields, any(name))+1]
-}
-
-func isOpenGap(gap any) bool {
-	accepted, _ := gapField(gap, "accepted_ms").(int64)
-	return accepted <= 0
 }
 
 func (b *billing) verifyExports(when string, exports ...string) {
@@ -273,11 +265,11 @@ func TestHistoriesOfBackup(t *testing.T) {
 	})
 }
 
-// awaitRestoreGap returns the ID of the gap that a restore has left, which must be the only one.
+// awaitRestoreGap returns the ID of the gap that a restore has left, which must be the only open one.
 func (n *node) awaitRestoreGap() string {
 	var gaps []any
 	testnet.Eventually(n.t, "the restore has left a gap", func() bool {
-		gaps = n.do("GAP LIST").([]any)
+		gaps = n.openGaps()
 		return len(gaps) > 0
 	})
 	if len(gaps) != 1 || gapField(gaps[0], "cause") != "restore" {

@@ -29,7 +29,7 @@ var roles = map[string]func(t *testing.T, b *build) deployment{
 	"shards": func(t *testing.T, b *build) deployment {
 		d := deployment{newShard(t, "first", b), newShard(t, "second", b)}
 		d[:1].fill()
-		d[0].do("GAP ACCEPT unrecorded-20200601-plan-4") // the unrecorded usage of stateCases is a gap, which stint status reports
+		d[0].acceptUnrecordedUsage()
 		d[0].mustShards("add", d[1].addr, "--force")
 		d[0].mustShards("rebalance")
 		d.awaitHealthy()
@@ -155,13 +155,14 @@ var jsonArguments = map[string][]string{
 	"override": {"", "three:203.0.113.78 9 9/h --for 1h --note trial", "three:203.0.113.78 --end"},
 	"grant":    {"credits:ann 5 --id order-1"},
 	"usage":    {"pro"},
+	"erase":    {"metered:leaver --yes"},
 	"apply":    {"testdata/policies.yaml --dry-run"},
 	"config":   {"history", "show", "diff", "rollback 3 --dry-run"},
 }
 
 // cliJSONNames returns the fields of every subcommand that has --json in the newest release.
 func cliJSONNames(n *node, role string) (names []string) {
-	n.do("OVERRIDE SET three 203.0.113.77 BLOCK")
+	n.do("OVERRIDE SET three 203.0.113.77 BLOCK; LIMIT metered leaver")
 	for _, sub := range newest.subcommands(n.t) {
 		// Only nodes of clusters have shards, and check needs no server, so one role is enough for it.
 		if !strings.Contains(newest.helpOf(n.t, sub), "\n  --json") || (sub == "shards" && role == "single") || (sub == "check" && role != "single") {

@@ -182,6 +182,7 @@ func keptOverage(old *node) func(*node) {
 func TestKeptUnitsOfRelease(t *testing.T) {
 	eachRelease(t, hasOverage, func(t *testing.T, old *build) {
 		n := newNode(t, "single").start(old)
+		n.acceptStartGap()
 		verify := keptOverage(n)
 		n.kill()
 		verify(n.start(current))

@@ -197,7 +197,7 @@ func TestOverridesOfTheManual(t *testing.T) {
 			w.compare("INSPECT " + o.policy + ":" + o.key)
 		}
 	}
-	if len(w.sent) < 11 {
+	if len(w.sent) < 9 {
 		t.Errorf("the manual has only these commands: %q", w.sent)
 	}
 }

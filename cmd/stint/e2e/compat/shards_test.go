@@ -66,6 +66,7 @@ func TestShardsUpgrade(t *testing.T) {
 	d, second := newCluster(t).start(newest), newShard(t, "second", newest)
 	d.lead(d[0])
 	verify, load, traffic := d.fill(), newLoad(d[0]), recordTraffic(d[0])
+	d[0].acceptUnrecordedUsage()
 	traffic.startSidecars(d)
 	if store := d[0].info()["raft_log_store"]; store != "wal" {
 		t.Fatalf("%s keeps its log in %s, want a WAL", d[0], store)
