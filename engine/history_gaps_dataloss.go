@@ -104,7 +104,7 @@ func (g Gaps) mayHoldUsage(db uint8) (found bool) {
 	seen := 0
 	search := func(v *limit.Value) bool {
 		seen++
-		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger || v.Kind == limit.KindGrants || isSavedCountDB(int(db))
+		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger || v.Kind == limit.KindGrants || codec.SpaceOf(db).Base == codec.Saved
 		found = found || seen > flushSample || (isUsage && v.Expiry() > g.tx.now)
 		return !found
 	}

@@ -7,23 +7,21 @@ import (
 
 // newTable makes the table of one database in one stripe.
 func (ks *Keyspace) newTable(db uint8) *table.Table {
-	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isHistoryDB(int(db)) || isSavedCountDB(int(db))}
-	if db == codec.Overrides {
-		o.Count, o.CountObject = ks.countAddressOverride, ks.countAddressBlock
-	}
-	if db > codec.Overrides && db < codec.Gaps {
-		ks.markReceiptsOrHistoryUsed()
-	}
-	if isGrantDB(int(db)) {
-		ks.markGrantsUsed()
-	}
-	if isSavedCountDB(int(db)) {
-		ks.markSavedCountsUsed()
-	}
-	if db >= codec.Receipts && db < codec.Ledgers {
+	space := codec.SpaceOf(db)
+	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: space.Has(codec.SparesReserve)}
+	if space.Has(codec.Evictable) {
 		ks.receipts.installTableHooks(db, &o)
 	}
-	if isReportDB(int(db)) {
+	switch space.Base {
+	case codec.Overrides:
+		o.Count, o.CountObject = ks.countAddressOverride, ks.countAddressBlock
+	case codec.Receipts, codec.Resets, codec.Ledgers:
+		ks.markReceiptsOrHistoryUsed()
+	case codec.Grants:
+		ks.markGrantsUsed()
+	case codec.Saved:
+		ks.markSavedCountsUsed()
+	case codec.Reports:
 		ks.markReportsUsed()
 		ks.reports.installTableHooks(db, ks.receipts.budget, &o)
 	}
@@ -34,21 +32,11 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 	return t
 }
 
-func isReceiptDB(db int) bool { return db >= codec.Receipts && db < codec.Resets }
-
-func isHistoryDB(db int) bool { return db >= codec.Ledgers && db < codec.Grants }
-
-func isGrantDB(db int) bool { return db >= codec.Grants && db < codec.Gaps }
-
-func isSavedCountDB(db int) bool { return db >= codec.Saved && db < codec.Reports }
-
-func isReportDB(db int) bool { return db >= codec.Reports }
-
 // databaseRanges returns the first database number of each range that may be in use: the client-visible range and
 // its hidden ranges. Unused ranges must not be flushed, because a flush is recorded with database numbers that
 // older releases cannot read.
 func (ks *Keyspace) databaseRanges() []int {
-	all := []int{0, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants, codec.Saved, codec.Reports}
+	all := []int{codec.Visible, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants, codec.Saved, codec.Reports}
 	switch {
 	case ks.usesReports.Load():
 		return all

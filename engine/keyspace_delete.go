@@ -75,13 +75,14 @@ func (tx *Tx) flushDatabases(first, last int) {
 // flushDBRange empties the databases from first to last. The caller holds all locks.
 func (ks *Keyspace) flushDBRange(first, last int) {
 	for db := first; db <= last; db++ {
+		space := codec.SpaceOf(uint8(db))
 		for i := range ks.stripes {
 			st := &ks.stripes[i]
 			if t := st.tables[db]; t != nil {
 				// A checkpoint in progress may still read the table. This is safe, because Close only credits the
 				// memory budget.
 				t.Close()
-				if db <= codec.Overrides {
+				if !space.Has(codec.Accounting) {
 					st.expired += t.Swept()
 				}
 				st.ended += t.Ended()
@@ -92,17 +93,25 @@ func (ks *Keyspace) flushDBRange(first, last int) {
 			}
 		}
 		ks.flushed[db] = true
-		if db >= codec.Receipts && db < codec.Ledgers {
+		switch {
+		case space.Has(codec.Evictable):
 			ks.receipts.resetDB(db)
-		}
-		if isReportDB(db) {
+		case space.Base == codec.Reports:
 			ks.reports.resetDB(db)
+		case space.Base == codec.Overrides:
+			for i := range ks.addressOverrides {
+				ks.addressOverrides[i].all.Store(0)
+				ks.addressOverrides[i].blocks.Store(0)
+			}
 		}
 	}
 	ks.limitConflicts.Reset()
-	for i := 0; first <= codec.Overrides && last >= codec.Overrides && i < len(ks.addressOverrides); i++ {
-		ks.addressOverrides[i].all.Store(0)
-		ks.addressOverrides[i].blocks.Store(0)
+}
+
+// flushSpaces empties all databases of the spaces that begin at baseDBs. The caller holds all locks.
+func (ks *Keyspace) flushSpaces(baseDBs ...uint8) {
+	for _, base := range baseDBs {
+		ks.flushDBRange(int(base), int(base+codec.SpaceOf(base).Size-1))
 	}
 }
 
@@ -122,20 +131,20 @@ func (ks *Keyspace) Reset() {
 
 // resetKeys is Reset without the policies. The caller holds all locks.
 func (ks *Keyspace) resetKeys() {
-	ks.flushDBRange(0, codec.Overrides)
+	ks.flushSpaces(codec.Visible, codec.Overrides)
 	if ks.usesReceiptsOrHistory.Swap(false) {
-		ks.flushDBRange(codec.Receipts, codec.Grants-1)
+		ks.flushSpaces(codec.Receipts, codec.Resets, codec.Ledgers)
 	}
 	if ks.usesGrants.Swap(false) {
-		ks.flushDBRange(codec.Grants, codec.Gaps-1)
+		ks.flushSpaces(codec.Grants)
 	}
 	if ks.usesSavedCounts.Swap(false) {
-		ks.flushDBRange(codec.Saved, codec.Reports-1)
+		ks.flushSpaces(codec.Saved)
 	}
 	if ks.usesReports.Swap(false) {
-		ks.flushDBRange(codec.Reports, codec.Spaces-1)
+		ks.flushSpaces(codec.Reports)
 	}
-	for db := codec.Gaps; db < codec.Saved; db++ {
+	for db := range codec.Spaces { // the kinds without a flag, such as gaps
 		if ks.hasTable(db) { // skip unused databases, because older releases cannot read the record of their flush
 			ks.flushDBRange(db, db)
 		}

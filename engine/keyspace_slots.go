@@ -49,7 +49,7 @@ func (tx *Tx) ownsKey(key []byte) bool {
 // request's key. The keys of receipts, reports, gaps and unrecorded usage begin with their slot number: see
 // ownedSlotPrefix.
 func SlotOf(db uint8, key []byte) uint16 {
-	if isReceiptDB(int(db)) || isReportDB(int(db)) || db == codec.Gaps || db == codec.Unrecorded {
+	if codec.SpaceOf(db).Has(codec.SlotPrefixed) {
 		return receipt.Slot(key)
 	}
 	return slot.Of(key)
@@ -70,7 +70,7 @@ func (tx *Tx) ownedSlotPrefix() (prefix []byte, ok bool) {
 // IsAccount reports whether db is a hidden accounting database: one for receipts, reports, reset markers, histories,
 // grants, saved counts, gaps or unrecorded usage. These databases need at least policy.ReceiptsLevel, and users do
 // not see their records as keys.
-func IsAccount(db uint8) bool { return db > codec.Overrides }
+func IsAccount(db uint8) bool { return codec.SpaceOf(db).Has(codec.Accounting) }
 
 // scanIfSlotsMoving reports whether hash slots are migrating. If they are, the tables may hold other shards' keys,
 // and it calls f for each key of the selected database that this shard owns.

@@ -44,8 +44,8 @@ func (tx *Tx) withHeadroom(steps int64, write func() error) error {
 func (tx *Tx) memoryHeadroom(exists bool) int64 {
 	steps := tx.extra.steps
 	switch {
-	case tx.db >= codec.Gaps:
-		return unlimitedHeadroom // gaps, unrecorded usage, saved counts and reports are bounded in number
+	case codec.IsHidden(tx.db) && codec.SpaceOf(tx.db).Has(codec.Bounded):
+		return unlimitedHeadroom
 	case tx.db == codec.Overrides:
 		steps = stepsToOverride
 	case exists:

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
@@ -38,7 +39,7 @@ func knownKeyDBs(db uint8) [4]uint8 {
 // bypassesMemoryLimit reports whether the last key looked up may store a value of kind k regardless of the memory
 // limit.
 func (tx *Tx) bypassesMemoryLimit(key []byte, k limit.Kind) bool {
-	if tx.db >= Databases || k == limit.KindNumber || k == limit.KindData {
+	if codec.IsHidden(tx.db) || k == limit.KindNumber || k == limit.KindData {
 		return false
 	}
 	return !tx.ks.isAtMemoryCap() && tx.b.isKnownKey(tx, key) && !hasBug(bugNoKnownKeys)
@@ -83,12 +84,13 @@ func (st *stripe) isKnownKey(db uint8, hash uint64, key []byte, now int64) bool 
 // Followers track this too, since they may become leader. Expired counters are not subtracted, so the count is
 // capped at the number of records that make keys known.
 func (st *stripe) trackOverdraft(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {
-	if db >= Databases || ks.budget.Fits(1, 0) || !st.isKnownKey(db, hash, key, now) {
+	if codec.IsHidden(db) || ks.budget.Fits(1, 0) || !st.isKnownKey(db, hash, key, now) {
 		return
 	}
 	var known int64
+	baseDBs := knownKeyDBs(0)
 	for in, t := range &st.tables {
-		if t != nil && (isHistoryDB(in) || isSavedCountDB(in) || isPolicyOwnedDB(uint8(in))) {
+		if t != nil && slices.Contains(baseDBs[:], codec.SpaceOf(uint8(in)).Base) {
 			known += int64(t.Len())
 		}
 	}
@@ -112,5 +114,5 @@ func (st *stripe) clearOverdraft(ks *Keyspace) {
 // while known keys (see isKnownKey) hold memory above the limit. Otherwise a flood of new keys would fill each page
 // allocated for a known key, and every known key would cost a whole page.
 func (tx *Tx) mayUseFreeSlot() bool {
-	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.memoryHeadroom(false))
+	return codec.IsHidden(tx.db) || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.memoryHeadroom(false))
 }

@@ -42,7 +42,10 @@ func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 // write runs f, which stores a value of kind k under the last key looked up, subject to the memory limit.
 func (d *directBacking) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
 	tx.assertCursorAt(key, d.hash)
-	force := d.reserved || tx.db > codec.Overrides // receipts and histories are bounded separately
+	force := d.reserved
+	if codec.IsHidden(tx.db) && codec.SpaceOf(tx.db).Has(codec.Accounting) {
+		force = true // receipts and histories are bounded separately
+	}
 	isNew, err := d.ref == table.NoRef, ErrOOM
 	if force || !isNew || tx.mayUseFreeSlot() {
 		err = d.writeTable(tx, force, f)

@@ -10,7 +10,7 @@ import (
 // claims the memory that Apply will need. objectBytes is the growth of the value's object. encodedBytes is the
 // growth of the write set, excluding the key.
 func (o *Overlay) admitWrite(tx *Tx, key []byte, k limit.Kind, objectBytes, encodedBytes int) error {
-	if tx.db > codec.Overrides {
+	if codec.IsHidden(tx.db) && codec.SpaceOf(tx.db).Has(codec.Accounting) {
 		o.size += receiptWriteBytes
 		return nil // receipts, histories and grants are checked before anything changes
 	}

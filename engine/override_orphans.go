@@ -20,9 +20,11 @@ type orphanReaper struct {
 	mu      sync.Mutex // lock order: before any stripe lock
 	walking bool
 	stripe  int
-	db      uint8
+	dbIndex int // in policyOwnedDBs
 	cursor  uint64
 }
+
+var policyOwnedDBs = codec.DatabasesWith(codec.PolicyOwned)
 
 // Each reaper step reads reapSlots table slots under one lock. Deleting a policy runs up to reapAtOnce steps
 // synchronously, which takes a few milliseconds, and leaves the rest to Sweep.
@@ -32,7 +34,7 @@ const (
 )
 
 // restart begins a new walk. The caller holds mu.
-func (r *orphanReaper) restart() { r.walking, r.stripe, r.db, r.cursor = true, 0, codec.Overrides, 0 }
+func (r *orphanReaper) restart() { r.walking, r.stripe, r.dbIndex, r.cursor = true, 0, 0, 0 }
 
 // startReapingOrphans starts freeing overrides and grants if the policy change from old to next has orphaned any.
 // The caller must not hold a stripe lock.
@@ -54,7 +56,7 @@ func (ks *Keyspace) reapOrphans(steps int) (more bool) {
 	for r.walking && steps > 0 {
 		st, done := &ks.stripes[r.stripe], true
 		st.mu.Lock()
-		if t := st.tables[r.db]; t != nil {
+		if t := st.tables[policyOwnedDBs[r.dbIndex]]; t != nil {
 			set, scratch := ks.policies.Load(), new(data.Value)
 			var orphans [][]byte
 			r.cursor, done = t.Scan(r.cursor, reapSlots, func(key []byte, v *limit.Value) {
@@ -78,15 +80,12 @@ func (ks *Keyspace) reapOrphans(steps int) (more bool) {
 }
 
 func (r *orphanReaper) nextTable(stripes int) {
-	r.db, r.cursor = max(r.db+1, codec.Grants), 0
-	if r.db == codec.Gaps {
-		r.stripe, r.db = r.stripe+1, codec.Overrides
+	r.dbIndex, r.cursor = r.dbIndex+1, 0
+	if r.dbIndex == len(policyOwnedDBs) {
+		r.stripe, r.dbIndex = r.stripe+1, 0
 		r.walking = r.stripe < stripes
 	}
 }
-
-// isPolicyOwnedDB reports whether the records of db carry a policy's generation, as overrides and grants do.
-func isPolicyOwnedDB(db uint8) bool { return db == codec.Overrides || isGrantDB(int(db)) }
 
 func isOrphan(set *policy.Set, key []byte, v *limit.Value, scratch *data.Value) bool {
 	name, _, _ := bytes.Cut(key, []byte(":"))

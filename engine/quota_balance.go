@@ -61,7 +61,7 @@ func (k *quota) load(tx *Tx, p *Policy, key []byte) {
 // never expire.
 func (k *quota) loadByKey(tx *Tx, key []byte) {
 	var p *Policy
-	if tx.ks.usesGrants.Load() && tx.db < Databases {
+	if tx.ks.usesGrants.Load() && !codec.IsHidden(tx.db) {
 		name, _, _ := bytes.Cut(key, []byte(":"))
 		set := tx.b.policies()
 		p = cmp.Or(set.Get(name), set.Retired(name))

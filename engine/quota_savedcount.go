@@ -88,7 +88,7 @@ func (k *quota) findOverrideEnd() savedcount.OverrideEnd {
 
 func (k *quota) findSavedRecord() (savedcount.Counts, savedcount.OverrideEnd) {
 	tx := k.tx
-	if !tx.ks.usesSavedCounts.Load() || k.key == nil || tx.db >= Databases {
+	if !tx.ks.usesSavedCounts.Load() || k.key == nil || codec.IsHidden(tx.db) {
 		return nil, savedcount.OverrideEnd{}
 	}
 	s := tx.scratch()

@@ -27,7 +27,7 @@ const (
 // recordWeight returns the bytes that a receipt or reset marker record counts towards the receipt memory limit.
 func recordWeight(db uint8, key []byte) int64 {
 	switch {
-	case db >= codec.Resets:
+	case codec.SpaceOf(db).Base == codec.Resets:
 		return int64(resetMarkerBytes + len(key) + len(key)/3) // rounding up to a table slot's size adds up to a third
 	case len(key) == receipt.KeyBytes:
 		return receiptBytes

@@ -87,9 +87,10 @@ func isSpare(r *receipt.Receipt, now int64) bool {
 
 // newVictim ranks a receipt or reset marker for eviction. ok is false if the record cannot be evicted.
 func newVictim(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
-	owner := (db - codec.Receipts) % Databases
+	baseDB := codec.SpaceOf(db).Base
+	owner := db - baseDB
 	var until int64
-	if db >= codec.Resets {
+	if baseDB == codec.Resets {
 		mark := view.MarkOf(value)
 		until = mark.Until
 		v = newMarkerVictim(owner, mark.At)
@@ -172,6 +173,8 @@ func (s *evictionQueue) needsRefill(now int64) bool {
 	return nextIsBilled && s.unscannedClass < classBilled && !s.recent.hasBelow(evictionRank{class: classBilled})
 }
 
+var evictableDBs = codec.DatabasesWith(codec.Evictable)
+
 func (s *evictionQueue) refill(tx *Tx) {
 	ks := tx.ks
 	records := int(ks.receipts.recordCount(codec.Receipts) + ks.receipts.recordCount(codec.Resets))
@@ -191,7 +194,7 @@ func (s *evictionQueue) refill(tx *Tx) {
 		if !ok || v.compare(worst) >= 0 || !tx.mayEvict(db, key) || tx.hasPendingCopy(db, key) {
 			return
 		}
-		if db >= codec.Resets {
+		if codec.SpaceOf(db).Base == codec.Resets {
 			v.key = bytes.Clone(key)
 		} else {
 			copy(v.name.Key(), key)
@@ -204,7 +207,7 @@ func (s *evictionQueue) refill(tx *Tx) {
 		s.stripe = (s.stripe + 1) % len(ks.stripes)
 		st := &ks.stripes[s.stripe]
 		st.mu.Lock()
-		for db = codec.Receipts; db < codec.Ledgers; db++ {
+		for _, db = range evictableDBs {
 			for cursor, done := uint64(0), false; !done && st.tables[db] != nil; st.mu.Lock() {
 				cursor, done = st.tables[db].Scan(cursor, scanStep, visit)
 				st.mu.Unlock()

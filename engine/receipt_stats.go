@@ -13,7 +13,7 @@ import (
 type receiptTracker struct {
 	budget *table.Budget // measures table memory but sets no limit; the receipt memory limit applies to the weight field
 	weight atomic.Int64  // bytes: see recordWeight
-	byDB   [codec.Ledgers - codec.Receipts]struct{ weight, records atomic.Int64 }
+	byDB   [codec.Spaces]struct{ weight, records atomic.Int64 }
 
 	until atomic.Int64 // upper bound on the expiry of all receipts without a report, unix ns
 
@@ -29,12 +29,13 @@ type receiptTracker struct {
 func (r *receiptTracker) installTableHooks(db uint8, o *table.Options) {
 	o.Budget, o.Recycle = r.budget, true
 	o.CountLimits = func(n int32) { r.addWeight(db, int64(n)*limitBytes, 0) }
+	holdsReceipts := codec.SpaceOf(db).Base == codec.Receipts
 	o.Count = func(key []byte, n int32) {
-		if n > 0 && db < codec.Resets && len(key) == receipt.ErasureBytes {
+		if n > 0 && holdsReceipts && len(key) == receipt.ErasureBytes {
 			r.erasures.Add(1)
 		}
 		records := int64(n)
-		if db < codec.Resets && len(key) != receipt.KeyBytes {
+		if holdsReceipts && len(key) != receipt.KeyBytes {
 			records = 0
 		}
 		r.addWeight(db, int64(n)*recordWeight(db, key), records)
@@ -42,7 +43,7 @@ func (r *receiptTracker) installTableHooks(db uint8, o *table.Options) {
 }
 
 func (r *receiptTracker) addWeight(db uint8, weight, records int64) {
-	part := &r.byDB[db-codec.Receipts]
+	part := &r.byDB[db]
 	part.weight.Add(weight)
 	part.records.Add(records)
 	r.weight.Add(weight)
@@ -52,14 +53,14 @@ func (r *receiptTracker) addWeight(db uint8, weight, records int64) {
 // codec.Resets.
 func (r *receiptTracker) recordCount(baseDB int) (n int64) {
 	for db := range Databases {
-		n += r.byDB[baseDB-codec.Receipts+db].records.Load()
+		n += r.byDB[baseDB+db].records.Load()
 	}
 	return n
 }
 
 // resetDB zeroes the counts of a flushed database. The caller must hold all stripe locks.
 func (r *receiptTracker) resetDB(db int) {
-	part := &r.byDB[db-codec.Receipts]
+	part := &r.byDB[db]
 	part.records.Store(0)
 	r.weight.Add(-part.weight.Swap(0))
 }
@@ -134,7 +135,7 @@ func (ks *Keyspace) ReceiptPressure() (settled, lastOpenEviction int64) {
 	tx := ks.Begin(0)
 	defer tx.End()
 	for db := range uint8(Databases) {
-		records := ks.receipts.byDB[db].records.Load()
+		records := ks.receipts.byDB[codec.Receipts+db].records.Load()
 		if records == 0 {
 			continue
 		}

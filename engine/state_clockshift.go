@@ -110,7 +110,7 @@ func (s clockShift) shiftValue(db uint8, v *limit.Value) {
 		// The next decision realigns the window with the calendar.
 		s.shiftWindow(&v.Limit)
 	case limit.KindNumber:
-		if db > codec.Overrides {
+		if codec.SpaceOf(db).Has(codec.Accounting) {
 			// Receipt times shift with their windows, not by a fixed offset, so extend the reset marker to cover
 			// every receipt until it expires.
 			*v = view.Mark{At: max(s.shiftInstant(view.MarkOf(v).At), s.to), Until: s.to + MaxReceiptTTL}.Value()
@@ -149,8 +149,7 @@ func (s clockShift) shiftValue(db uint8, v *limit.Value) {
 		o := v.Object.(*data.Object)
 		until := s.shiftInstant(o.Until(v.Limit))
 		change := data.AppendLife(nil, until)
-		hasTimes := db == codec.Overrides || isSavedCountDB(int(db)) || isReportDB(int(db))
-		if hasTimes && o.Type() == data.String {
+		if codec.SpaceOf(db).Has(codec.Timestamped) && o.Type() == data.String {
 			var record data.Value
 			o.Open(&record)
 			record.SetText(s.shiftRecord(db, record.Text()))
@@ -162,12 +161,18 @@ func (s clockShift) shiftValue(db uint8, v *limit.Value) {
 
 // shiftRecord shifts the timestamps in an encoded override or report, or in a key's saved counts.
 func (s clockShift) shiftRecord(db uint8, text []byte) []byte {
-	if db == codec.Overrides {
+	switch codec.SpaceOf(db).Base {
+	case codec.Overrides:
 		return policy.ShiftOverride(text, s.shiftInstant)
-	}
-	if isReportDB(int(db)) {
+	case codec.Reports:
 		return report.Shift(text, s.shiftInstant)
+	case codec.Saved:
+		return s.shiftSavedCounts(text)
 	}
+	panic("engine: shiftRecord lacks a case for a timestamped space")
+}
+
+func (s clockShift) shiftSavedCounts(text []byte) []byte {
 	end, text := savedcount.CutOverrideEnd(text, s.from)
 	if end.Until != 0 {
 		end = savedcount.OverrideEnd{At: min(s.shiftInstant(end.At), limit.MaxBan), Until: min(s.shiftInstant(end.Until), limit.MaxBan)}

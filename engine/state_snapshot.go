@@ -85,14 +85,15 @@ func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v
 			return true
 		}
 		p := &f.tables[f.at]
+		policyOwned := codec.SpaceOf(p.db).Has(codec.PolicyOwned)
 		var large codec.Large
 		showPut := func(key []byte, v *limit.Value) {
-			if !(isPolicyOwnedDB(p.db) && isOrphan(f.owners, key, v, scratch)) && !large.Take(key, v) {
+			if !(policyOwned && isOrphan(f.owners, key, v, scratch)) && !large.Take(key, v) {
 				put(p.db, key, v)
 			}
 		}
 		showSaved := func(key, value []byte) {
-			if isPolicyOwnedDB(p.db) {
+			if policyOwned {
 				if v, _, err := limit.DecodeValue(value); err == nil && isOrphan(f.owners, key, &v, scratch) {
 					return
 				}

@@ -129,19 +129,20 @@ func (s *Stats) addTables(st *stripe, now int64, addLive liveCounter) {
 		if t == nil {
 			continue
 		}
-		switch {
-		case db < Databases:
+		space := codec.SpaceOf(uint8(db))
+		switch space.Base {
+		case codec.Visible:
 			s.Keys[db] = addLive(s.Keys[db], t, now)
 			s.Persistent[db] += int64(t.Persistent())
-		case db == codec.Overrides:
+		case codec.Overrides:
 			s.Overrides = addLive(s.Overrides, t, now)
-		case isHistoryDB(db):
+		case codec.Ledgers:
 			s.Histories = addLive(s.Histories, t, now)
-		case isGrantDB(db):
+		case codec.Grants:
 			s.Granted = addLive(s.Granted, t, now)
 		}
 		s.Changed += int64(t.Dirty())
-		if db <= codec.Overrides {
+		if !space.Has(codec.Accounting) {
 			s.Expired += t.Swept()
 			s.Ended += t.Ended()
 		}

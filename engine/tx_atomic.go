@@ -258,7 +258,7 @@ func (o *Overlay) applyWrites() {
 		switch {
 		case h.v.Kind == limit.None:
 			e.Op = codec.EffectDelete
-			o.tx.noteQuotaWrite(e.Db, e.Key) // the entry does not record which kind was deleted
+			o.tx.noteIfBilled(e.Db, e.Key, limit.KindCalendar) // the entry does not record its kind, so assume a counter
 		case h.v.Kind == limit.KindData:
 			// Apply the deltas, as a replica would, instead of storing the overlay's copy.
 			e.Op, e.V, e.Anew, e.Changes, e.Count = codec.EffectObject, limit.Value{Kind: limit.KindData}, h.replaces, h.delta, h.changes

@@ -35,19 +35,23 @@ func (tx *Tx) RequireSync() { tx.sync.needed = true }
 // noteReceipt records that a receipt was read or written. That also covers the receipt's report.
 func (tx *Tx) noteReceipt(r *receipt.Receipt) { tx.sync.needed = tx.sync.needed || r.IsBilled() }
 
-// noteWrite records that a value of kind k was written or removed. It is split from noteQuotaWrite so that its
-// test is inlined.
+// noteWrite records that a value of kind k was written or removed. It is split from noteIfBilled so that its test is
+// inlined.
 func (tx *Tx) noteWrite(db uint8, key []byte, k limit.Kind) {
-	if k == limit.KindCalendar || (db >= codec.Ledgers && db < codec.Reports) {
-		tx.noteQuotaWrite(db, key)
+	if k == limit.KindCalendar || codec.IsHidden(db) {
+		tx.noteIfBilled(db, key, k)
 	}
 }
 
-// noteQuotaWrite records a write to a counter or a saved count, which is billed if its policy is, or to a history,
-// a grant, a gap or unrecorded usage, which always is.
-func (tx *Tx) noteQuotaWrite(db uint8, key []byte) {
-	if tx.sync.needed || (db >= codec.Ledgers && db < codec.Saved) {
+// noteIfBilled records a write if it is billed. A calendar counter is billed if its policy is, and a hidden record as
+// its traits say.
+func (tx *Tx) noteIfBilled(db uint8, key []byte, k limit.Kind) {
+	space := codec.SpaceOf(db)
+	if tx.sync.needed || space.Has(codec.Billed) {
 		tx.sync.needed = true
+		return
+	}
+	if k != limit.KindCalendar && !space.Has(codec.BilledByPolicy) {
 		return
 	}
 	set := tx.b.policies()

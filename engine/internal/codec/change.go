@@ -14,9 +14,11 @@ import (
 // Databases is the number of databases: 0 to Databases-1.
 const Databases = 16
 
-// Hidden databases, which clients cannot select. Spaces is the total number of databases, including the hidden
-// ones.
+// The first database of each kind of record. Each kind has a row in spaces. Spaces is the total number of databases,
+// including the hidden ones.
 const (
+	Visible = 0 // the keys of clients; all other databases are hidden, and clients cannot select them
+
 	Overrides = Databases            // the overrides of policies
 	Receipts  = Overrides + 1        // Receipts+db holds the receipts of requests to database db
 	Resets    = Receipts + Databases // Resets+db holds the reset markers of database db

@@ -18,30 +18,17 @@ type Written struct {
 // Count counts one change in database db, and raises Level to the level that introduced db.
 func (w *Written) Count(db uint8) {
 	w.Keys++
-	switch {
-	case db >= Reports:
-		w.Level = max(w.Level, policy.DefaultsLevel)
-	case db >= Saved:
-		w.Level = max(w.Level, policy.SavedCountLevel)
-	case db >= Gaps:
-		w.Level = max(w.Level, policy.InvoiceLevel)
-	case db >= Grants:
-		w.Level = max(w.Level, policy.PlansLevel)
-	case db > Overrides:
-		w.Level = max(w.Level, policy.ReceiptsLevel)
-	}
+	w.Level = max(w.Level, int(SpaceOf(db).level))
 }
 
 // LevelIn returns the format level needed to store v in database db. It differs from v.Level only for saved counts,
 // which are strings whose level depends on their contents.
 func LevelIn(db uint8, v *limit.Value) int {
-	if isSaved(db) && hasOverrideEnd(v) {
+	if SpaceOf(db).Base == Saved && hasOverrideEnd(v) {
 		return policy.UndoLevel
 	}
 	return v.Level()
 }
-
-func isSaved(db uint8) bool { return db >= Saved && db < Reports }
 
 func hasOverrideEnd(v *limit.Value) bool {
 	record, ok := v.Object.(*data.Object)
@@ -71,7 +58,7 @@ func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
 		w.Level = max(w.Level, policy.InvoiceLevel, tailFormatLevel(value))
 	default:
 		w.Level = max(w.Level, limit.LevelOf(value))
-		if isSaved(db) {
+		if SpaceOf(db).Base == Saved {
 			v, _, _ := limit.DecodeValue(value)
 			w.Level = max(w.Level, LevelIn(db, &v))
 		}
