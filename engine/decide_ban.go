@@ -164,7 +164,7 @@ func strikeID(hash uint64, shadow bool) uint64 {
 // ns. The caller must hold the stripe's lock.
 func (st *stripe) addStrikes(hash uint64, db uint8, now, period, n int64) int64 {
 	if st.strikes == nil {
-		st.strikes = new([codec.Spaces]strikes.Counts)
+		st.strikes = new([codec.TotalDatabases]strikes.Counts)
 	}
 	return st.strikes[db].Add(hash, now, period, n)
 }

@@ -81,9 +81,9 @@ type Keyspace struct {
 	conflictCount  atomic.Int64 // see Stats.Disputed
 	conflictNotes  *Notes
 
-	snapshotOpen   atomic.Bool        // a snapshot (Frozen) is open
-	checkpointOpen atomic.Bool        // a checkpoint (Cut) is in progress
-	flushed        [codec.Spaces]bool // databases flushed since the last checkpoint; written under all stripe locks
+	snapshotOpen   atomic.Bool                // a snapshot (Frozen) is open
+	checkpointOpen atomic.Bool                // a checkpoint (Cut) is in progress
+	flushed        [codec.TotalDatabases]bool // databases flushed since the last checkpoint; written under all stripe locks
 
 	receipts              receiptTracker
 	reports               reportTracker

@@ -10,7 +10,7 @@ import (
 
 // A kind of record that these miss would outlive the keys that it belongs to.
 func TestFlushAllAndResetReachEveryKindOfRecord(t *testing.T) {
-	for db := range uint8(codec.Spaces) {
+	for db := range uint8(codec.TotalDatabases) {
 		ks := newKeyspace(t, Options{})
 		ks.stripes[0].tables[db] = ks.newTable(db)
 		tx := ks.Begin(t0)
@@ -31,7 +31,7 @@ func TestFlushAllAndResetReachEveryKindOfRecord(t *testing.T) {
 func TestWhichKindsOfRecordAlwaysNeedASync(t *testing.T) {
 	billed := []uint8{codec.Ledgers, codec.Grants, codec.Gaps, codec.Unrecorded}
 	ks := newKeyspace(t, Options{})
-	for db := range uint8(codec.Spaces) {
+	for db := range uint8(codec.TotalDatabases) {
 		tx := ks.Begin(t0)
 		tx.noteWrite(db, []byte("no-policy:key"), limit.KindData)
 		if want := slices.Contains(billed, codec.SpaceOf(db).Base); tx.NeedsSync() != want {

@@ -144,7 +144,7 @@ func (ks *Keyspace) resetKeys() {
 	if ks.usesReports.Swap(false) {
 		ks.flushSpaces(codec.Reports)
 	}
-	for db := range codec.Spaces { // the kinds without a flag, such as gaps
+	for db := range codec.TotalDatabases { // the kinds without a flag, such as gaps
 		if ks.hasTable(db) { // skip unused databases, because older releases cannot read the record of their flush
 			ks.flushDBRange(db, db)
 		}

@@ -31,12 +31,12 @@ type stripe struct {
 	latest          int64      // time of the latest decision here, unix ns
 	topKeys         topk.Watch // finds the busiest keys
 
-	tables [codec.Spaces]*table.Table // indexed by database; the first entries share the lock's cache line
+	tables [codec.TotalDatabases]*table.Table // indexed by database; the first entries share the lock's cache line
 
-	counts         []PolicyCounts                // indexed by Policy.Slot
-	deletedCounts  PolicyCounts                  // the sum for deleted policies
-	strikes        *[codec.Spaces]strikes.Counts // denials that count towards bans; nil until the first one
-	expired, ended int64                         // totals of swept keys and expired leases, carried over from flushed tables
+	counts         []PolicyCounts                        // indexed by Policy.Slot
+	deletedCounts  PolicyCounts                          // the sum for deleted policies
+	strikes        *[codec.TotalDatabases]strikes.Counts // denials that count towards bans; nil until the first one
+	expired, ended int64                                 // totals of swept keys and expired leases, carried over from flushed tables
 
 	denials   deniallog.Memory
 	overdraft stripeOverdraft

@@ -13,7 +13,7 @@ import (
 type receiptTracker struct {
 	budget *table.Budget // measures table memory but sets no limit; the receipt memory limit applies to the weight field
 	weight atomic.Int64  // bytes: see recordWeight
-	byDB   [codec.Spaces]struct{ weight, records atomic.Int64 }
+	byDB   [codec.TotalDatabases]struct{ weight, records atomic.Int64 }
 
 	until atomic.Int64 // upper bound on the expiry of all receipts without a report, unix ns
 

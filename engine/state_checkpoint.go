@@ -32,7 +32,7 @@ func (w *encodeStats) Level() int { return max(w.n.Level, 1) }
 type Cut struct {
 	ks       *Keyspace
 	latest   int64
-	flushed  [codec.Spaces]bool
+	flushed  [codec.TotalDatabases]bool
 	policies *policy.Set // nil if the policies are unchanged
 	tables   []stripeTable
 	at       int // index of the next table to drain
@@ -77,7 +77,7 @@ func (ks *Keyspace) Cut() *Cut {
 	}
 	c.latest = ks.Latest()
 	c.flushed = ks.flushed
-	ks.flushed = [codec.Spaces]bool{}
+	ks.flushed = [codec.TotalDatabases]bool{}
 	if p := ks.policies.Load(); p != ks.checkpointed {
 		c.policies, ks.checkpointed = p, p
 	}

@@ -59,7 +59,7 @@ func (d *Dump) Append(dst []byte, max int) (out []byte, more bool) {
 		if done {
 			d.at = 0
 			d.db++
-			if d.db == codec.Spaces {
+			if d.db == codec.TotalDatabases {
 				d.db = 0
 				d.stripe++
 			}

@@ -61,7 +61,7 @@ func TestApplyRefusesWhatNoOverlayWrites(t *testing.T) {
 		"a limit of what is no more":       raw(byte(codec.EffectDelete|codec.HeadLimit), "old"),
 		"a ban of what is no more":         raw(byte(codec.EffectDelete|codec.HeadBan), "old"),
 		"a flag that makes no sense":       raw(byte(codec.EffectDelete|codec.HeadAnew), "old"),
-		"a database too many":              raw(codec.EffectDelete|byte(codec.HeadDB), byte(codec.Spaces), "old"),
+		"a database too many":              raw(codec.EffectDelete|byte(codec.HeadDB), byte(codec.TotalDatabases), "old"),
 		"a key of no bytes":                raw(codec.EffectDelete|byte(0), ""),
 		"a key that is too long":           append(raw(codec.EffectDelete|byte(0), int64(MaxKey+1)), make([]byte, MaxKey+1)...),
 		"a limit that was never given":     raw(bucket, "new", none, signed(second), none),

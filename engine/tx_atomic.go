@@ -236,7 +236,7 @@ func (o *Overlay) validateReadSet() bool {
 
 // applyWrites writes the changes. All their stripes are locked.
 func (o *Overlay) applyWrites() {
-	if o.flushed != ([codec.Spaces]bool{}) { // checking for any flush first is far cheaper than the loop
+	if o.flushed != ([codec.TotalDatabases]bool{}) { // checking for any flush first is far cheaper than the loop
 		for db, f := range o.flushed {
 			if f {
 				o.ks.flushDBRange(db, db)

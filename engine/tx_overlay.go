@@ -58,7 +58,7 @@ type Overlay struct {
 // overlayState is the part of an overlay that a Savepoint rolls back.
 type overlayState struct {
 	entries []overlayEntry
-	flushed [codec.Spaces]bool
+	flushed [codec.TotalDatabases]bool
 	edited  *policy.Set // the edited policies; nil if unchanged
 	counted txstats.Tally
 

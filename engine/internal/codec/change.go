@@ -14,8 +14,7 @@ import (
 // Databases is the number of databases: 0 to Databases-1.
 const Databases = 16
 
-// The first database of each kind of record. Each kind has a row in spaces. Spaces is the total number of databases,
-// including the hidden ones.
+// The first database of each kind of record. Each kind has a row in spaces.
 const (
 	Visible = 0 // the keys of clients; all other databases are hidden, and clients cannot select them
 
@@ -31,7 +30,8 @@ const (
 	Saved = Unrecorded + 1 // Saved+db holds the saved counts of the calendar quotas in database db
 
 	Reports = Saved + Databases // Reports+db holds the reports of running requests to database db
-	Spaces  = Reports + Databases
+
+	TotalDatabases = Reports + Databases // including the hidden ones
 )
 
 // MaxKey is the maximum key length in bytes. The minimum is 1.
@@ -139,7 +139,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 	if c.Op < OpPut || c.Op > OpAttachment {
 		return nil, fmt.Errorf("%w: unknown operation %d", ErrDamaged, b[0])
 	}
-	if c.DB >= Spaces {
+	if c.DB >= TotalDatabases {
 		return nil, fmt.Errorf("%w: database %d is out of range", ErrDamaged, b[1])
 	}
 	b = b[2:]

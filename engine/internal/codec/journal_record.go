@@ -134,7 +134,7 @@ func (r *EffectReader) readLengthPrefixed(maxLen int) (b []byte) {
 
 func (r *EffectReader) readEntryKey(e *Entry) {
 	e.DB, e.Key = r.readByte(), r.readLengthPrefixed(MaxKey)
-	r.bad = r.bad || e.DB >= Spaces || len(e.Key) == 0
+	r.bad = r.bad || e.DB >= TotalDatabases || len(e.Key) == 0
 }
 
 func (r *EffectReader) readEntryPatch(e *Entry) {

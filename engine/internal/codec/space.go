@@ -64,7 +64,7 @@ func IsHidden(db uint8) bool { return db >= Databases }
 
 // DatabasesWith returns the databases that have a trait, in ascending order.
 func DatabasesWith(trait Traits) (dbs []uint8) {
-	for db := range uint8(Spaces) {
+	for db := range uint8(TotalDatabases) {
 		if SpaceOf(db).Has(trait) {
 			dbs = append(dbs, db)
 		}

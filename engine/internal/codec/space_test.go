@@ -10,8 +10,8 @@ func TestSpacesCoverEveryDatabaseOnce(t *testing.T) {
 		}
 		next += int(s.Size)
 	}
-	if next != Spaces {
-		t.Fatalf("databases %d to %d have no row in spaces", next, Spaces-1)
+	if next != TotalDatabases {
+		t.Fatalf("databases %d to %d have no row in spaces", next, TotalDatabases-1)
 	}
 }
 
@@ -27,7 +27,7 @@ func TestDatabasesKeepTheirNumbersAndLevels(t *testing.T) {
 			}
 		}
 	}
-	if db != Spaces {
-		t.Errorf("the levels of databases %d to %d are not listed here", db, Spaces-1)
+	if db != TotalDatabases {
+		t.Errorf("the levels of databases %d to %d are not listed here", db, TotalDatabases-1)
 	}
 }

@@ -286,7 +286,7 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	}
 	if head&HeadDB != 0 {
 		r.db = r.readByte()
-		if r.db >= Spaces {
+		if r.db >= TotalDatabases {
 			return false, fmt.Errorf("%w: database %d is out of range", ErrDamaged, r.db)
 		}
 	}
