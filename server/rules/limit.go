@@ -68,7 +68,7 @@ func rateNeedsNewSyntax(p *policy.Policy, args [][]byte) bool {
 }
 
 // verbatim matches the limit notations that every release can parse. Such limits are kept as written, because
-// stored keys contain their text. Other notations are canonicalized, so that an older leader can parse them.
+// stored keys contain their text. Other notations are canonicalized.
 var verbatim = regexp.MustCompile(`^(?:(?i:calendar-window:[0-9]+:(?:day|week|month|year))|` +
 	`(?i:[a-z]+-bucket):[0-9]+:[0-9.]+(?:/` + verbatimPeriod + `)?|` +
 	`[A-Za-z-]+:[0-9]+:(?:[0-9]+|` + verbatimPeriod + `))$`)

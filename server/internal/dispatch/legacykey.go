@@ -15,9 +15,8 @@ import (
 // This file keeps the usage and the overrides of keys that earlier releases stored without canonicalizing them, such
 // as "bearer t1" or a whole IPv6 address.
 //
-// Such a key cannot be renamed: long values are stored as hashes, the canonical key may be on another shard, and
-// older nodes still write the legacy key during an upgrade. So the caller is counted under the legacy key until that
-// key expires.
+// Such a key cannot be renamed: long values are stored as hashes, and the canonical key may be on another shard. So
+// the caller is counted under the legacy key until that key expires.
 
 // LegacyKey holds the Key and Counter that earlier releases used for a limit. It is the zero value if the current release
 // uses the same ones.
@@ -40,7 +39,7 @@ const (
 
 // knownUnused is a negative cache that saves round trips to other nodes. It holds legacy keys that a query found
 // unused, and Shared keys that had no override. Each entry is a hash of the key, the Asker and the Unix second of
-// the lookup. Entries are valid only within that second, because an operator or an older node may write the key.
+// the lookup. Entries are valid only within that second, because an operator may write the key.
 var knownUnused [4096]atomic.Uint64
 
 var legacyKeySeed = maphash.MakeSeed()

@@ -56,8 +56,8 @@ func (r *Request) EachCookie(name string, hashed bool, visit func(value string) 
 
 // visitCookie calls visit with a value in the form that keys use, and returns its result.
 //
-// A key that is not hashed has the value as it was sent, because applications and older nodes share its counter. A
-// value with needless escapes is then visited a second time without them, so that it cannot evade that counter.
+// A key that is not hashed has the value as it was sent, because applications share its counter. A value with
+// needless escapes is then visited a second time without them, so that it cannot evade that counter.
 func (r *Request) visitCookie(sent string, hashed bool, visit func(value string) bool) bool {
 	value, quoted := caller.Unquote(sent)
 	begin := len(r.buf)

@@ -76,7 +76,7 @@ func TestLargerArgumentIsCountedAndLogged(t *testing.T) {
 	})
 }
 
-// An upstream of 0.4 has this --max-argument, and would close the connection that all clients of the sidecar share.
+// An upstream with this --max-argument would close the connection that all clients of the sidecar share.
 func TestSidecarForwardsNoLargeArgument(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
 		upstream := c.AddGroup("a", 1)

@@ -35,7 +35,7 @@ func words(line string) [][]byte { return bytes.Fields([]byte(line)) }
 
 // The package has special cases for these commands, which a rename would turn off.
 func TestTablesNameCommandsThatExist(t *testing.T) {
-	for _, name := range []string{"inspect", "client|setinfo"} {
+	for _, name := range []string{"inspect", "usagescan", "unrecorded|get", "client|setinfo"} {
 		if table.Named([]byte(name)) == nil {
 			t.Errorf("there is no command %s", name)
 		}
@@ -119,6 +119,7 @@ func TestCheck(t *testing.T) {
 			"POLICY SET api 9 9/s": "command policy|set", "OVERRIDE SET api a OPEN": "command override|set", "DEL api:a": "command del",
 			"FLUSHALL": "command flushall", "CONFIG SET requirepass x": "command config|set", "ENFORCE a b c d e f g h i": "command enforce",
 		},
+		"~* +usagescan": {"UNRECORDED GET api": "", "UNRECORDED HELP": "command unrecorded|help"},
 		"~api:* ~quota@pro:* +@limiter": {
 			"LIMIT api@pro a": "", "CHECK api@pro a 1 api@ b 1": "", "BORROW api@pro a id 1": "", "LIMIT quota@pro a": "key quota:a",
 			"LIMIT quota@:api a": "key quota:a", "GRANT api a 5 ID x": "command grant",

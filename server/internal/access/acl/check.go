@@ -65,7 +65,8 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	if e.supportsPeek && hasPeekOption(cmd, args) && (u.allowed[cmd.Index()] || u.allowed[u.users.inspect]) {
 		return u.checkKeys(cmd, e.scope, args, read, read)
 	}
-	if !u.allowed[cmd.Index()] && cmd.Flags&command.NoAuth == 0 {
+	withExport := e.name == "unrecorded|get" && u.allowed[u.users.usageScan] // permission for USAGESCAN implies UNRECORDED GET, whose counts belong to an export
+	if !u.allowed[cmd.Index()] && !withExport && cmd.Flags&command.NoAuth == 0 {
 		return u.newDenial(NoCommand, []byte(e.name))
 	}
 	if e.scope >= command.OneChannel {

@@ -30,12 +30,13 @@ type Users struct {
 	Log        Log
 	Rejections Rejections // for stint status
 
-	table    *command.Table
-	catalog  []commandInfo
-	inspect  int32 // command index of INSPECT
-	implicit *User
-	current  atomic.Pointer[Set]
-	throttle loginThrottle
+	table     *command.Table
+	catalog   []commandInfo
+	inspect   int32 // command index of INSPECT
+	usageScan int32 // command index of USAGESCAN
+	implicit  *User
+	current   atomic.Pointer[Set]
+	throttle  loginThrottle
 
 	mu        sync.RWMutex
 	forwarded map[[2]string]*User // cache for Forwarded, keyed by user name and rules
@@ -51,6 +52,7 @@ type Password interface {
 // must come from t or an identical table. log may be nil.
 func New(t *command.Table, log *slog.Logger) *Users {
 	us := &Users{table: t, catalog: newCatalog(t), inspect: t.Named([]byte("inspect")).Index()}
+	us.usageScan = t.Named([]byte("usagescan")).Index()
 	us.Log.log = log
 	us.implicit, _ = us.parseLine("user default on ~* &* +@all")
 	us.implicit.implicit = true

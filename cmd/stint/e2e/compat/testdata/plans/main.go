@@ -72,7 +72,7 @@ func checkLifetimeQuota(ctx context.Context, c *client.Client) {
 
 func checkLayers(ctx context.Context, c *client.Client) {
 	equal(c.Override(ctx, "quota", "layered", "3000 month", 0, "contract"), nil)
-	equal(c.Override(ctx, "quota", "layered", "BLOCK", 0, "fraud"), nil) // Block for good takes 0 up to 0.9, and Never since
+	equal(c.Block(ctx, "quota", "layered", client.Never, "fraud"), nil)
 	equal(c.Override(ctx, "quota", "layered", "x2", time.Hour, ""), nil)
 	layers := must(c.Overrides(ctx, "quota", "layered"))
 	equal(len(layers), 3)
