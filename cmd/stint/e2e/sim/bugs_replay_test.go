@@ -21,7 +21,7 @@ var seededBugs = []seededBug{
 	{"earlyreply", systemRuns, 14, "hold back responses", []invariant{lost, exceeded}},
 	{"verifyleader", systemRuns, 401, "the callers pause", []invariant{lost}},
 	{"noapplywait", systemRuns, 13, "a sync takes", []invariant{lost, exceeded}},
-	{"nolease", systemRuns, 50, "depose it while it denies", []invariant{lost}},
+	{"nolease", systemRuns, 242, "depose it while it denies", []invariant{lost}},
 	{"noseal", systemRuns, 1, "[SHARDS", []invariant{lost, exceeded}},
 	{"noclockwait", systemRuns, 1, "[SHARDS", []invariant{backwards}},
 	{"noreceipts", systemRuns, 2, "kill the leader", []invariant{misbilled}},
