@@ -1,5 +1,6 @@
 """Keys and the warnings about them, where the table of middleware cases does not go."""
 
+import ipaddress
 import random
 from typing import Any
 
@@ -9,7 +10,7 @@ from harness import Server
 import stint
 from stint import asgi, wsgi
 from stint._web.address import is_network
-from stint._web.keys import make_key
+from stint._web.keys import _canonicalize_address, make_key
 from stint._web.warnings import Warnings
 
 CLIENT = b"192.0.2.1"
@@ -46,6 +47,62 @@ def key_of(name: str, value: bytes) -> bytes:
 )
 def test_header(name: str, value: bytes, key: bytes, caplog: pytest.LogCaptureFixture) -> None:
     assert (key_of(name, value), caplog.messages) == (key, [])
+
+
+def own_key_of(key: object, client: str = "192.0.2.1") -> bytes:
+    return make_key("api", key, wsgi.Request({"REMOTE_ADDR": client}), Warnings())
+
+
+@pytest.mark.parametrize(
+    ("key", "counted_as"),
+    [
+        ("2001:DB8:1:2:0:0:0:1", b"2001:db8:1:2::/64"),
+        (b"2001:db8:1:2::1", b"2001:db8:1:2::/64"),
+        ("[2001:db8:1:2::1]", b"2001:db8:1:2::/64"),
+        ("[2001:db8:1:2::1%eth0]:80", b"2001:db8:1:2::/64"),
+        pytest.param("2001:db8:1:2::1%" + "é" * 5000, b"2001:db8:1:2::/64", id="a zone too long for a key"),
+        ("::ffff:203.0.113.7", b"203.0.113.7"),
+        ("64:ff9b::203.0.113.7", b"203.0.113.7"),
+        ("203.0.113.7:80", b"203.0.113.7"),
+    ],
+)
+def test_a_key_that_is_an_address_counts_as_one(key: object, counted_as: bytes) -> None:
+    assert own_key_of(key) == counted_as
+
+
+@pytest.mark.parametrize(
+    "key", [b"host:2001:db8::1", b"ip=2001:db8::1", b"2001:db8::/48", b"203.0.113.7%a", b"203.0.113.7:a", b"::\xff"]
+)
+def test_any_other_key_stays_whole(key: bytes) -> None:
+    assert own_key_of(key) == key
+
+
+def test_a_key_counts_as_in_a_header_that_names_an_address() -> None:
+    for text in random_texts(2000):
+        address = _canonicalize_address(text.decode("latin-1"))
+        assert own_key_of(text) == (address.encode() if address else text), text
+
+
+@pytest.mark.parametrize(
+    ("key", "client", "warnings"),
+    [
+        ("192.0.2.1", "192.0.2.1", 0),
+        ("2001:db8::2", "2001:db8::1", 0),
+        ("2001:db8::/64", "2001:db8::1", 0),
+        ("192.0.2.2:80", "192.0.2.1", 1),
+    ],
+)
+def test_only_another_address_gets_a_warning(
+    key: str, client: str, warnings: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    own_key_of(key, client)
+    assert ["key is an address" in message for message in caplog.messages] == [True] * warnings
+
+
+@pytest.mark.parametrize("key", [["victim", "1"], ("victim",), {"victim"}, {"a": 1}, ipaddress.ip_address("::1")])
+def test_a_container_or_an_address_object_is_no_key(key: object) -> None:
+    with pytest.raises(TypeError, match=f"^a key is of type {type(key).__name__}: want str, bytes, int, UUID or None$"):
+        own_key_of(key)
 
 
 def random_texts(count: int) -> list[bytes]:

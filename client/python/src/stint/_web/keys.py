@@ -27,7 +27,9 @@ _ADDRESS_NAME = re.compile(
     r"(^ip|[-_]ip|clientip|-ipv6|(remote[-_]|client-)addr(ess)?|forwarded[-_]for|external-address)$"
 )
 _DESTINATIONS = {"destination", "dest", "dst", "target", "server", "upstream", "backend", "local"}
-_WITH_PORT = re.compile(r"(?:([^:\[\]]*)|\[(.*:.*)\]):0*([0-9]{1,5})", re.DOTALL)
+_WITH_PORT = re.compile(r"(?:([^:\[\]]*)|\[([^:]*:.*)\]):0*([0-9]{1,5})", re.DOTALL)
+# How every address starts. It spares ordinary keys the parser, whose errors are slow, and keeps them out of its cache.
+_ADDRESS_START = re.compile(rb"\[*(?:(?:[0-9]{1,3}\.){3}|(?:[0-9a-fA-F]{0,4}:){2})")
 
 
 class HeaderKey(str):
@@ -136,7 +138,7 @@ def names_credential(name: str) -> bool:
 
 
 def _canonicalize_address(value: str) -> str | None:
-    """Returns the key for an address in a header, or None. Stricter than parse_address, which reads peer addresses."""
+    """Returns the key for a value that is an address, or None. Stricter than parse_address, which is for peers."""
     host = value.strip("[]")
     if with_port := _WITH_PORT.fullmatch(value):
         host = (with_port[1] or with_port[2] or "") if int(with_port[3]) <= 65535 else ""
@@ -155,7 +157,10 @@ def _canonicalize_scheme(scheme: str) -> str:
 
 
 def make_key(policy: object, key: object, request: Request, warnings: Warnings) -> bytes:
-    """Converts a key function's result to a valid key. A value sent by a caller must never cause an error."""
+    """Converts a key function's result to a valid key. A value sent by a caller must never cause an error.
+
+    An address gets the key that a client with that address has. The header helpers have their own rule for addresses.
+    """
     if key is None:
         return request.address.encode()
     if isinstance(key, str):
@@ -164,11 +169,15 @@ def make_key(policy: object, key: object, request: Request, warnings: Warnings) 
         data = str(key).encode()
     elif isinstance(key, bytes):
         data = key
-    else:  # str(key) may contain a memory address, and so differ for each request
+    else:  # str(key) could differ for each request: by an object's memory address, or by items that a caller adds
         raise TypeError(f"a key is of type {type(key).__name__}: want str, bytes, int, UUID or None")
+    is_from_helper = isinstance(key, HeaderKey)
+    if not is_from_helper and _ADDRESS_START.match(data):
+        address = _canonicalize_address(data.decode("latin-1"))
+        data = data if address is None else address.encode()
     # The tier is excluded from the length, so that a key is the same under every tier.
     if len(counter_name(str(policy).encode(errors="replace"), data)) > MAX_TEXT:
         return b"sha256:" + hashlib.sha256(data).hexdigest().encode()
-    if not isinstance(key, HeaderKey):
-        warnings.warn_if_key_is_address(data)
+    if not is_from_helper:
+        warnings.warn_if_key_is_address(data, request)
     return data or request.address.encode()

@@ -39,8 +39,8 @@ class Warnings:
                     f"blocks. {request._hints.spoofable}",
                 )
 
-    def warn_if_key_is_address(self, key: bytes) -> None:
-        if "key" not in self._logged and is_network(key):
+    def warn_if_key_is_address(self, key: bytes, request: Request) -> None:
+        if "key" not in self._logged and key != request.address.encode() and is_network(key):
             self._warn_once(
                 "key",
                 "a request's key is an address, so it shares that address's limit and blocks. "
