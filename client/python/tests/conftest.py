@@ -2,6 +2,7 @@ import asyncio
 import contextlib
 import inspect
 import os
+import socket
 from collections.abc import Iterator
 from typing import Any
 
@@ -80,6 +81,26 @@ def stint_on_path(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 def refusing() -> Iterator[str]:
     with reserved_port() as port:
         yield f"127.0.0.1:{port}"
+
+
+@pytest.fixture
+def silent() -> Iterator[int]:
+    """A port that drops SYNs, because its queue of connections is full."""
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
+        yield full.getsockname()[1]
+
+
+@pytest.fixture
+def names(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[int]]:
+    """Replaces the resolver. The addresses of a name are ports on the loopback interface."""
+    ports: dict[str, list[int]] = {}
+    resolve = socket.getaddrinfo
+
+    def resolve_name(host: str, port: int, *args: Any, **options: Any) -> list[Any]:
+        return [info for each in ports.get(host, [port]) for info in resolve("127.0.0.1", each, *args, **options)]
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve_name)
+    return ports
 
 
 @pytest.fixture(params=[Awaited, stint.AsyncLimiter], ids=["sync", "async"])

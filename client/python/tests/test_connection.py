@@ -15,7 +15,7 @@ from typing import Any
 
 import hiredis
 import pytest
-from harness import Proxy, Server
+from harness import Proxy, Server, reserved_port
 
 import stint
 from stint._connection.blocking import BlockingConnection
@@ -73,6 +73,40 @@ async def test_dead_nodes_are_passed_over(server: Server, refusing: str, limiter
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         async with limiter_class(f"{refusing}, 127.0.0.1:{frozen.getsockname()[1]}, {server.url}") as limiter:
             assert await limiter.limit("api", "a")
+
+
+async def test_dead_addresses_are_passed_over(
+    server: Server, silent: int, names: dict[str, list[int]], limiter_class: Any
+) -> None:
+    with reserved_port() as closed:
+        names["stint.test"] = [silent, closed, silent, server.port, silent]
+        async with limiter_class("stint.test", timeout=5) as limiter:
+            assert await limiter.limit("api", "a")
+
+
+def test_a_slow_address_is_not_given_up(names: dict[str, list[int]], monkeypatch: pytest.MonkeyPatch) -> None:
+    connect = socket.socket.connect
+
+    def make_room_at_the_second_attempt(sock: socket.socket, address: Any) -> None:
+        if address[1] == closed:
+            slow.accept()[0].close()  # the kernel repeats the first attempt's SYN after a second
+        connect(sock, address)
+
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as slow, reserved_port() as closed:
+        names["stint.test"] = [slow.getsockname()[1], closed]
+        with socket.create_connection(slow.getsockname()):
+            monkeypatch.setattr(socket.socket, "connect", make_room_at_the_second_attempt)
+            with open_socket(("stint.test", 0), 10) as sock:
+                assert (sock.getpeername(), sock.gettimeout()) == (slow.getsockname(), 10)
+
+
+def test_a_name_is_refused_only_if_all_its_addresses_are(silent: int, names: dict[str, list[int]]) -> None:
+    with reserved_port() as closed:
+        names |= {"closed.test": [closed, closed], "silent.test": [silent, closed]}
+        with pytest.raises(ConnectionRefusedError):
+            open_socket(("closed.test", 0), 10)
+        with pytest.raises(TimeoutError):
+            open_socket(("silent.test", 0), 0.01)
 
 
 async def test_an_outage_raises(refusing: str, limiter_class: Any) -> None:

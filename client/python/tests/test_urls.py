@@ -76,7 +76,7 @@ def secured() -> Iterator[dict[str, str]]:
         directory = Path(name)
         cert, key, users = directory / "tls.crt", directory / "tls.key", directory / "users.acl"
         request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=stint"
-        request += " -addext subjectAltName=IP:127.0.0.1"
+        request += " -addext subjectAltName=IP:127.0.0.1,DNS:stint.test"
         subprocess.run([*request.split(), "-keyout", key, "-out", cert], check=True, capture_output=True)
         users.write_text(USERS)
         users.chmod(0o600)
@@ -116,6 +116,27 @@ async def test_refused_logins(url: str, why: str, secured: dict[str, str], limit
     async with limiter_class(url.format(**secured)) as limiter:
         with pytest.raises(stint.AuthError, match=why):
             await limiter.throttle("a", 5, "5/d")
+
+
+async def test_a_trailing_dot_is_only_for_the_resolver(
+    secured: dict[str, str], names: dict[str, list[int]], limiter_class: Any
+) -> None:
+    names["stint.test."] = names["other.test."] = [int(secured["port"])]
+    with reserved_port() as closed:
+        url = "rediss://app:secret@{host}:{closed}?{ca}&{cert}"
+        async with limiter_class(url.format(host="stint.test.", closed=closed, **secured)) as limiter:
+            assert await limiter.peek(INLINE, "a")
+        async with limiter_class(url.format(host="other.test.", closed=closed, **secured)) as limiter:
+            with pytest.raises(stint.AuthError, match="mismatch"):
+                await limiter.peek(INLINE, "a")
+
+
+async def test_tls_passes_over_a_silent_address(
+    secured: dict[str, str], silent: int, names: dict[str, list[int]], limiter_class: Any
+) -> None:
+    names["stint.test"] = [silent, int(secured["port"])]
+    async with limiter_class("rediss://app:secret@stint.test?{ca}&{cert}".format(**secured), timeout=5) as limiter:
+        assert await limiter.peek(INLINE, "a")
 
 
 async def test_the_limiter_category_is_enough(secured: dict[str, str], limiter_class: Any) -> None:

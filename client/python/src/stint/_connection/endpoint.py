@@ -131,4 +131,5 @@ def _take_tls_options(host: str, query: dict[str, str]) -> TLS:
     ca_certs, certfile, keyfile = (query.pop(option, None) for option in TLS_FILES)
     if keyfile and not certfile:
         raise ValueError("a URL has ssl_keyfile without ssl_certfile: add the certificate of that key")
-    return TLS(host, ca_certs, certfile, keyfile)
+    # A trailing dot is only for the resolver. Certificates and SNI have the name without it.
+    return TLS(host.removesuffix("."), ca_certs, certfile, keyfile)

@@ -1,11 +1,12 @@
 """Opens sockets, and makes their TLS contexts.
 
-It looks up everything in socket and ssl on use, so that gevent can patch them after this module is imported.
+It looks up everything in selectors, socket and ssl on use, so that gevent can patch them after this module is imported.
 """
 
 import contextlib
 import functools
 import os
+import selectors
 import socket
 import ssl
 import struct
@@ -14,6 +15,10 @@ from typing import Any, NamedTuple
 # TCP keepalive, which finds an idle connection whose peer has vanished: seconds until the first probe, seconds between
 # probes, and their number. TCP_KEEPALIVE is macOS's name for TCP_KEEPIDLE.
 KEEPALIVE = {"TCP_KEEPIDLE": 30, "TCP_KEEPALIVE": 30, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+
+# Seconds for which an address has a head start on the name's next one. This is the minimum that RFC 8305 recommends,
+# so that a name with several silent addresses still connects within the session's DIAL_TIMEOUT.
+ATTEMPT_DELAY = 0.1
 
 Address = str | tuple[str, int]  # the path of a Unix socket, or a host and a port
 
@@ -52,10 +57,10 @@ def _build_context(ca_certs: str | None, certfile: str | None, keyfile: str | No
 
 def open_socket(address: Address, timeout: float) -> socket.socket:
     """Returns a connected socket without TLS, which is set to reset its connection when it is closed."""
-    sock = socket.socket(socket.AF_UNIX) if isinstance(address, str) else socket.create_connection(address, timeout)
+    sock = socket.socket(socket.AF_UNIX) if isinstance(address, str) else _race_addresses(*address, timeout)
     try:
+        sock.settimeout(timeout)
         if isinstance(address, str):
-            sock.settimeout(timeout)
             sock.connect(address)
         else:
             _set_tcp_options(sock)
@@ -64,6 +69,60 @@ def open_socket(address: Address, timeout: float) -> socket.socket:
         sock.close()
         raise
     return sock
+
+
+def _race_addresses(host: str, port: int, timeout: float) -> socket.socket:
+    """Returns a socket for the first address of `host` that accepts (Happy Eyeballs), or raises the last error.
+
+    socket.create_connection would spend its whole timeout on an address that drops packets. Here the next attempt
+    starts after ATTEMPT_DELAY or a failure, and the earlier attempts go on, because they may only be slow.
+    """
+    untried = list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    error = OSError("the name has no address")
+    pending: list[socket.socket] = []
+    try:
+        while untried or pending:
+            if untried:
+                family, _, _, _, address = untried.pop(0)
+                try:
+                    pending.append(_start_connect(family, address))
+                except OSError as failure:
+                    error = failure
+                    continue
+            ended = _wait_for_attempt(pending, ATTEMPT_DELAY if untried else timeout)
+            if ended is not None:
+                code = ended.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                pending.remove(ended)
+                if code == 0:
+                    return ended
+                ended.close()
+                error = OSError(code, os.strerror(code))
+            elif not untried:
+                raise TimeoutError("timed out")
+        raise error
+    finally:
+        for loser in pending:
+            loser.close()
+
+
+def _start_connect(family: int, address: Any) -> socket.socket:
+    sock = socket.socket(family)
+    try:
+        sock.setblocking(False)
+        with contextlib.suppress(BlockingIOError):
+            sock.connect(address)
+    except BaseException:
+        sock.close()
+        raise
+    return sock
+
+
+def _wait_for_attempt(pending: list[socket.socket], timeout: float) -> socket.socket | None:
+    """Returns a socket that has connected or failed, or None after `timeout`."""
+    with selectors.DefaultSelector() as selector:
+        for sock in pending:
+            selector.register(sock, selectors.EVENT_WRITE, data=sock)
+        return next((key.data for key, _ in selector.select(timeout)), None)
 
 
 def _set_tcp_options(sock: socket.socket) -> None:
