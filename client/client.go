@@ -69,9 +69,7 @@ type Client struct {
 
 // New returns a client without connecting yet. It returns an error only for invalid options.
 func New(o Options) (*Client, error) {
-	if o.Dial == nil {
-		o.Dial = new(net.Dialer).DialContext
-	} else if len(o.Addrs) == 0 {
+	if o.Dial != nil && len(o.Addrs) == 0 {
 		o.Addrs = []string{"localhost:6390"}
 	}
 	minFailureWait := cmp.Or(o.Timeout/2, defaultMinFailureWait)
@@ -129,6 +127,9 @@ func (c *Client) addNodes(o *Options) {
 	if o.Redis != nil {
 		c.nodes = append(c.nodes, conn.WrapRedis(o.Redis))
 		return
+	}
+	if o.Dial == nil {
+		o.Dial = conn.HostDialer{Lookup: net.DefaultResolver.LookupIPAddr, Dial: new(net.Dialer).DialContext, Timeout: o.Timeout}.DialContext
 	}
 	c.dialer = conn.NewDialer(c.running, conn.Config{
 		Dial:     o.Dial,

@@ -19,6 +19,9 @@ type Options struct {
 	// node cannot decide goes to the next, and a node's failure mode applies only if no node decides within
 	// Retry. With several addresses, each node gets 1 s to connect, however long Timeout is.
 	//
+	// A host name is one node. If it has several IP addresses, the first to accept a connection is used, and all are
+	// tried within half of Timeout, or 500 ms if that is less. Dial and Redis resolve names by themselves.
+	//
 	// Mode Local also works without a server. This process then decides every check itself, using Options.Policies,
 	// and loses its counters when it exits.
 	Addrs    []string

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"math/big"
 	"net"
 	"sync"
@@ -40,15 +41,15 @@ func serve(t *testing.T, l net.Listener) {
 	})
 }
 
-// TestTLSAndUnixSockets are spoken for real.
-func TestTLSAndUnixSockets(t *testing.T) {
+// serveTLS serves with a certificate for 127.0.0.1 and stint.test, and returns a pool that trusts the certificate.
+func serveTLS(t *testing.T) (net.Listener, *x509.CertPool) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: []string{"stint.test"},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
@@ -65,6 +66,23 @@ func TestTLSAndUnixSockets(t *testing.T) {
 		t.Fatal(err)
 	}
 	serve(t, secure)
+	return secure, pool
+}
+
+// wantServerName fails a handshake that has not sent the name stint.test. SNI must not have a trailing dot.
+func wantServerName(state tls.ConnectionState) error {
+	if state.ServerName != "stint.test" {
+		return fmt.Errorf("the server name is %q", state.ServerName)
+	}
+	return nil
+}
+
+// TestTLSAndUnixSockets are spoken for real.
+func TestTLSAndUnixSockets(t *testing.T) {
+	secure, pool := serveTLS(t)
+	dialSecure := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, secure.Addr().String())
+	}
 	path := testnet.SocketPath(t)
 	unix, err := net.Listen("unix", path)
 	if err != nil {
@@ -78,6 +96,8 @@ func TestTLSAndUnixSockets(t *testing.T) {
 	}{
 		"TLS":                    {Options{Addrs: []string{secure.Addr().String()}, TLS: &tls.Config{RootCAs: pool}}, true},
 		"an unknown certificate": {Options{Addrs: []string{secure.Addr().String()}, TLS: &tls.Config{}}, false},
+		"a trailing dot":         {Options{Addrs: []string{"stint.test.:6390"}, Dial: dialSecure, TLS: &tls.Config{RootCAs: pool, VerifyConnection: wantServerName}}, true},
+		"another name":           {Options{Addrs: []string{"other.test.:6390"}, Dial: dialSecure, TLS: &tls.Config{RootCAs: pool}}, false},
 		"unix":                   {Options{Addrs: []string{"unix:" + path}}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
