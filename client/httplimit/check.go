@@ -75,7 +75,7 @@ func (p *requestCheck) buildCharges() []limitCharge {
 		l := &p.limits[i]
 		key := l.key.readOrPeerAddress(p.r)
 		if key.custom {
-			p.warnings.warnIfKeyIsAddress(p.r, key.text, l.base)
+			p.warnings.warnIfKeyIsAddress(p.r, p.from, key.text, l.base)
 		}
 		if key.isPeerAddress {
 			p.warnings.warnIfProxyIsKey(p.r, p.from, l.base)

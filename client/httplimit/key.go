@@ -16,6 +16,9 @@ import (
 // requests share one limit. A key is stored as it is, unless it is too long for the server. So for a credential,
 // return [SecretKey].
 //
+// A key that parses as an IP address, with or without a port, is counted as in [Address], so an IPv6 address counts as
+// its /64. To keep such a key whole, add a prefix, as in "host:" + ip.
+//
 // Your function may call this package's Keys. The middleware cannot see their proxies then, and needs those to apply
 // the blocks of addresses: add Or(Address(proxies...)) to your Key.
 type Key func(*http.Request) string

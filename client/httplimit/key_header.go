@@ -104,7 +104,9 @@ func readHeader(r *http.Request, name string) string {
 // the limit of someone else's address.
 func emptyIfAddress(value string) string {
 	host, _, _ := strings.Cut(value, "/")
-	if _, ok := policy.ParseNetwork([]byte(host)); ok {
+	_, isNetwork := policy.ParseNetwork([]byte(host))
+	_, isAddress := parseKeyAsAddress(value) // also with a port, which Key.readCustom would drop
+	if isNetwork || isAddress {
 		return ""
 	}
 	return value

@@ -5,9 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
+	"net/netip"
 	"reflect"
+	"strings"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // requestKey is a request's key, with what the warnings need to know of its origin.
@@ -44,10 +47,30 @@ func (s *keySource) key(r *http.Request) string {
 // by its code pointer, and then asked. The application's own function is never called with the empty request.
 func (k Key) source() (s *keySource) {
 	if reflect.ValueOf(k).Pointer() != reflect.ValueOf(new(keySource).key).Pointer() {
-		return &keySource{read: func(r *http.Request) requestKey { return requestKey{text: k(r), custom: true} }}
+		return &keySource{read: k.readCustom}
 	}
 	k(new(http.Request).WithContext(context.WithValue(context.Background(), sourceQuery{}, &s)))
 	return s
+}
+
+// readCustom calls a plain function. A result that is an address is counted as in Address, or else an IPv6 caller would
+// get a new counter for each address of its network.
+func (k Key) readCustom(r *http.Request) requestKey {
+	text := k(r)
+	if a, ok := parseKeyAsAddress(text); ok {
+		text = addressKey(a, r)
+	}
+	return requestKey{text: text, custom: true}
+}
+
+// parseKeyAsAddress is like caller.ParseAddress, but first filters out ordinary keys, because a failed parse allocates.
+func parseKeyAsAddress(key string) (netip.Addr, bool) {
+	host, _, _ := strings.Cut(key, "%")
+	hasSeparators := strings.Count(host, ".") == 3 || strings.Count(host, ":") >= 2
+	if !hasSeparators || strings.TrimLeft(host, "0123456789abcdefABCDEF.:[]") != "" {
+		return netip.Addr{}, false
+	}
+	return caller.ParseAddress(key)
 }
 
 // readOrPeerAddress returns the request's key, or the peer's address if the key is empty.

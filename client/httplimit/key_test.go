@@ -84,6 +84,8 @@ func TestKeys(t *testing.T) {
 		{"neither", PlainHeader("X-Api-Key"), nobody, "192.0.2.1"},
 		{"no cookie", PlainCookie("sid"), nobody, "192.0.2.1"},
 		{"another's address", PlainHeader("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "198.51.100.1"), "192.0.2.1"},
+		{"another's address with a port", PlainHeader("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "198.51.100.1:80"), "192.0.2.1"},
+		{"such a cookie", PlainCookie("sid"), from("192.0.2.1:80", "Cookie", "sid=[2001:db8::1]:80"), "192.0.2.1"},
 		{"another's network", PlainHeader("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "2001:db8::/64"), "192.0.2.1"},
 		{"a scheme", PlainHeader("Authorization"), from("192.0.2.1:80", "Authorization", "bearer  t1"), "Bearer t1"},
 		{"an address in a header", Header("CF-Connecting-IP"), from("192.0.2.1:80", "CF-Connecting-IP", "2001:db8::7"), "2001:db8::/64"},
@@ -113,6 +115,44 @@ func TestKeys(t *testing.T) {
 	}
 }
 
+func constant(key string) Key { return func(*http.Request) string { return key } }
+
+func TestAKeyThatIsAnAddressIsCountedAsOne(t *testing.T) {
+	r := from("192.0.2.1:80")
+	for key, want := range map[string]string{
+		"2001:DB8:1:2:0:0:0:2": "2001:db8:1:2::/64", "[2001:db8:1:2::3]:4711": "2001:db8:1:2::/64", "fe80::4%eth0": "fe80::/64",
+		"::ffff:203.0.113.7": "203.0.113.7", "203.0.113.7:4711": "203.0.113.7", "64:ff9b::203.0.113.7": "203.0.113.7",
+		"203.0.113.7%alice": "203.0.113.7%alice", "host:2001:db8::1": "host:2001:db8::1", "2001:db8::/48": "2001:db8::/48",
+	} {
+		if got := constant(key).of(r); got != want {
+			t.Errorf("%s counts as %s, want %s", key, got, want)
+		}
+		if got, want := Combine(constant(key), sameKey).of(r), fmt.Sprintf("%d=%s 1=k", len(want), want); got != want {
+			t.Errorf("%s is combined to %s, want %s", key, got, want)
+		}
+	}
+}
+
+func TestAnOrdinaryKeyIsReadWithoutAnAllocation(t *testing.T) {
+	r := from("192.0.2.1:80")
+	for _, text := range []string{"alice", "4711", "a.b.c@example.com", "org:7:user:8", "f47ac10b-58cc-4372-a567-0e02b2c3d479"} {
+		key := constant(text).source()
+		if n := testing.AllocsPerRun(10, func() { key.readOrPeerAddress(r) }); n > 0 {
+			t.Errorf("%s: %v allocations", text, n)
+		}
+	}
+}
+
+func TestAWarningIfAKeyIsAnotherAddress(t *testing.T) {
+	for key, want := range map[string]bool{"2001:db8::1": false, "2001:db8::2": false, "2001:db8::/64": false, "2001:db8:1::1": true, "192.0.2.1:80": true} {
+		out := captureLog(t)
+		New(alone(t), "ten", constant(key))(respond(http.StatusOK)).ServeHTTP(httptest.NewRecorder(), from("[2001:db8::1]:80"))
+		if got := strings.Contains(out.String(), "key is an address"); got != want {
+			t.Errorf("%s: the log has %q", key, out)
+		}
+	}
+}
+
 func TestOnlyAKeyThatTheServerWouldRejectIsHashed(t *testing.T) {
 	longest := strings.Repeat("x", 4096-len("p:"))
 	for value, want := range map[string]string{longest: longest, longest + "x": fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(longest+"x")))} {
@@ -130,7 +170,7 @@ func TestCombineNeverMixesParts(t *testing.T) {
 		combined := func(values []string) string {
 			var keys []Key
 			for _, v := range values {
-				keys = append(keys, func(*http.Request) string { return v })
+				keys = append(keys, constant(v))
 			}
 			return Combine(keys...).of(from("192.0.2.1:80"))
 		}

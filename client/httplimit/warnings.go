@@ -73,12 +73,13 @@ func (w warnings) warnIfProxyIsKey(r *http.Request, from clientAddress, policyNa
 }
 
 // warnIfKeyIsAddress warns if an application's key function has returned a key that the server will treat as an
-// address or a network.
-func (w warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
+// address or a network, unless that is the key of the client's own address.
+func (w warnings) warnIfKeyIsAddress(r *http.Request, from clientAddress, key, policyName string) {
 	if w.isLogged(keyIsAddress) || !strings.ContainsAny(key, ".:") {
 		return
 	}
-	if _, ok := policy.ParseNetwork([]byte(key)); ok {
+	network, ok := policy.ParseNetwork([]byte(key))
+	if ok && network != (caller.Prefix{}).Of(from.addr) {
 		w.warnOnce(r, keyIsAddress, "policy", policyName)
 	}
 }
