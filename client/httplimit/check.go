@@ -40,22 +40,28 @@ type requestCheck struct {
 
 	// These fields are set by the check method.
 	charges []limitCharge
-	delay   time.Duration
+	all     client.Result // the combined result, whose Allowed says whether the request may run even after an error
+	decided bool          // each charge has its result
+	err     error
 	release func() // releases any leases that the request may hold after an error or from a failure mode; may be nil
 }
 
-// check charges the part of the request's cost that earlier layers have not charged, and returns the decision.
-func (p *requestCheck) check(ctx context.Context) *Decision {
+// check charges the part of the request's cost that earlier layers have not charged. It calls no function of the
+// application after the charge, because a panic there would leak the leases.
+func (p *requestCheck) check(ctx context.Context) {
 	p.charges = p.buildCharges()
 	p.layer.deductEarlierCharges(p.charges)
-	all, decided, err := p.sendCharges(ctx)
-	d := Decision{Allowed: all.Allowed, Wait: time.Second}
-	if decided {
-		p.delay = all.Delay
-		d = p.buildDecision(ctx, &all)
+	p.all, p.decided, p.err = p.sendCharges(ctx)
+}
+
+// reportDecision returns the decision of the check, after passing it to the option Observe and to later layers.
+func (p *requestCheck) reportDecision(ctx context.Context) *Decision {
+	d := Decision{Allowed: p.all.Allowed, Wait: time.Second}
+	if p.decided {
+		d = p.buildDecision(ctx, &p.all)
 	}
-	p.observe(p.r, &d, err)
-	if d.Allowed && decided {
+	p.observe(p.r, &d, p.err)
+	if d.Allowed && p.decided {
 		p.layer.recordCharges(p.charges)
 	}
 	return &d

@@ -8,9 +8,11 @@ func (p *requestCheck) releaseUnrenewedLeases() {
 	}
 }
 
+func hasLease(charge limitCharge) bool { return charge.result.Lease != "" }
+
 // holdLeases keeps the charges' leases renewed until work returns or panics, and then releases them.
 func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
-	first := slices.IndexFunc(charges, func(t limitCharge) bool { return t.result.Lease != "" })
+	first := slices.IndexFunc(charges, hasLease)
 	if first < 0 {
 		work()
 		return

@@ -82,23 +82,32 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	p.checkAndRun(w, next)
 }
 
-// checkAndRun checks the request, and either writes a denial or runs the handler, after any delay from a leaky bucket.
+// checkAndRun checks the request and responds. The leases are held from the check on, so that they are released after a
+// panic anywhere, such as in Observe or the writer.
 func (p *requestCheck) checkAndRun(w http.ResponseWriter, next http.Handler) {
-	ctx := p.r.Context()
 	defer p.releaseUnrenewedLeases()
-	d := p.check(ctx)
+	p.check(p.r.Context())
+	if !p.all.Allowed {
+		p.respond(w, next)
+		return
+	}
+	p.holdLeases(p.charges, func() { p.respond(w, next) })
+}
+
+// respond either writes a denial or runs the handler, after any delay from a leaky bucket.
+func (p *requestCheck) respond(w http.ResponseWriter, next http.Handler) {
+	ctx := p.r.Context()
+	d := p.reportDecision(ctx)
 	p.setHeaderFields(w.Header(), d)
 	if !d.Allowed {
 		p.writeDenial(w, d)
 		return
 	}
-	p.holdLeases(p.charges, func() {
-		if !sleepContext(ctx, p.delay) { // the request was cancelled; running it now would let callers skip the queue by hanging up
-			p.writeUnavailable(w)
-			return
-		}
-		p.runHandler(w, next)
-	})
+	if !sleepContext(ctx, p.all.Delay) { // the request was cancelled; running it now would let callers skip the queue by hanging up
+		p.writeUnavailable(w)
+		return
+	}
+	p.runHandler(w, next)
 }
 
 // sleepContext waits for d, the delay from a leaky bucket. It returns false if ctx ends first.
