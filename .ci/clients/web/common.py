@@ -38,6 +38,8 @@ def options(layer, limiter):
         chosen["skip"] = lambda request: request.method == layer["skip_method"]
     if "refund" in layer:
         chosen["refund"] = lambda status: status in layer["refund"]
+    if "denial_type" in layer:
+        chosen["denial_body"] = lambda result, request: (f"slöw down: {result.reason} {request.headers['X-Api-Key']}", layer["denial_type"])
     if "also" in layer:
         policy, key = chosen.pop("policy"), chosen.pop("key", lambda request: None)
         chosen["limits"] = lambda request: [(policy, key(request)), (layer["also"], None)]

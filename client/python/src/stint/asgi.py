@@ -5,10 +5,11 @@ from typing import Literal
 
 from ._errors import StintError
 from ._limiter import AsyncLimiter
-from ._result import Headers
+from ._result import Headers, Result
 from ._web import middleware as _middleware
 from ._web.address import parse_address
 from ._web.asgi_messages import App, Message, Receive, Send, run_lifespan, send_denial, wrap_send
+from ._web.denial import DenialBody
 from ._web.keys import RequestKey
 from ._web.request import Forwarding, SetupHints
 from ._web.request import Request as _Request
@@ -81,7 +82,10 @@ class RateLimitMiddleware:
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
     (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; by default, the policies'
     failure modes decide. `refund` is a function of the response's status; if it returns true, the request's cost is
-    given back in the background. WebSockets are never refunded. Functions may be async.
+    given back in the background. WebSockets are never refunded.
+
+    `denial_body` is a function of the result and the request, which returns the body and the content type of a 429.
+    If it fails, the error is logged and the default body is sent. All functions may be async.
 
     At the server's shutdown the middleware flushes the limiter's queued settlements and refunds.
     """
@@ -99,6 +103,7 @@ class RateLimitMiddleware:
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
         refund: Callable[[int], bool | Awaitable[bool]] | None = None,
+        denial_body: Callable[[Result, Request], DenialBody | Awaitable[DenialBody]] | None = None,
     ) -> None:
         if not isinstance(limiter, AsyncLimiter):
             raise TypeError("ASGI middleware needs a stint.AsyncLimiter")
@@ -113,6 +118,7 @@ class RateLimitMiddleware:
             fail=fail,
             on_error=on_error,
             refund=refund,
+            denial_body=denial_body,
             awaits=True,
         )
 

@@ -20,6 +20,8 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ._connection.runtime import run_sync
 from ._limiter import AsyncLimiter, Limiter
+from ._result import Result
+from ._web.denial import DenialBody
 from ._web.django_responses import end_after_error, finish_response, make_denial
 from ._web.environ import EnvironRequest, wait_for_delay
 from ._web.keys import RequestKey
@@ -30,7 +32,7 @@ from ._web.request import SetupHints
 __all__ = ["RateLimitMiddleware", "Request", "limit"]
 
 _EXAMPLE = 'STINT = {"limiter": stint.Limiter("redis://localhost:6390"), "policy": "api"}'
-_OPTIONS = ("policy", "key", "cost", "limits", "skip", "fail", "on_error", "refund")
+_OPTIONS = ("policy", "key", "cost", "limits", "skip", "fail", "on_error", "refund", "denial_body")
 _PROXY_FIX = (
     "Have your proxy set X-Forwarded-For. Under WSGI, wrap the application in Werkzeug's ProxyFix; "
     "under uvicorn, name the proxy in --forwarded-allow-ips"
@@ -88,22 +90,23 @@ def limit[V: Callable[..., Any]](
     skip: _Function[bool] | None = None,
     fail: Literal["open", "closed"] | None = None,
     refund: Callable[[int], bool | Awaitable[bool]] | None = None,
+    denial_body: Callable[[Result, Request], DenialBody | Awaitable[DenialBody]] | None = None,
 ) -> Callable[[V], V]:
     """Returns a decorator that limits a sync or async view. For a class-based view, use method_decorator.
 
     The options are those of stint.wsgi.RateLimitMiddleware. From the setting STINT, the decorator takes only the
-    limiter, `on_error`, and the default for `fail`.
+    limiter, `on_error`, and the defaults for `fail` and `denial_body`.
     """
-    validate_options(policy, key, cost, limits, skip, fail, refund=refund)
+    validate_options(policy, key, cost, limits, skip, fail, refund=refund, denial_body=denial_body)
     options = {"policy": policy, "key": key, "cost": cost, "limits": limits, "skip": skip, "refund": refund}
-    return _ViewLimit(options, fail).decorate
+    return _ViewLimit(options, fail, denial_body).decorate
 
 
 class _ViewLimit:
     """The state of a decorator. The wrappers have none, because method_decorator makes a wrapper for each request."""
 
-    def __init__(self, options: dict[str, Any], fail: str | None) -> None:
-        self._options, self._fail = options, fail
+    def __init__(self, options: dict[str, Any], fail: str | None, denial_body: object) -> None:
+        self._options, self._fail, self._denial_body = options, fail, denial_body
         self._cached: tuple[object, _Layer] | None = None  # a value of STINT, which tests override, and its layer
         # The requests that are inside the decorator, by the ID of META, which survives REST framework's wrapping.
         self._running: set[int] = set()
@@ -147,7 +150,11 @@ class _ViewLimit:
         cached = self._cached
         if cached is None or cached[0] is not setting:
             limiter, options = _read_setting(setting)
-            inherited = {"fail": self._fail or options.get("fail"), "on_error": options.get("on_error")}
+            inherited = {
+                "fail": self._fail or options.get("fail"),
+                "on_error": options.get("on_error"),
+                "denial_body": self._denial_body or options.get("denial_body"),
+            }
             cached = self._cached = setting, _Layer(limiter, {**self._options, **inherited})
         return cached[1]
 

@@ -12,7 +12,9 @@ from fastapi.requests import HTTPConnection
 
 from ._errors import StintError
 from ._limiter import AsyncLimiter
+from ._result import Result
 from ._web.asgi_messages import App, Message, Receive, Send, close_socket, run_lifespan, send_denial, wrap_send
+from ._web.denial import DenialBody
 from ._web.fastapi_status import add_status_reporter, defer_refund
 from ._web.keys import RequestKey
 from ._web.middleware import MiddlewareLayer, RequestCheck, RequestLimits
@@ -28,8 +30,8 @@ _RESPONSE_KEY = "stint.response"  # in the ASGI scope
 class RateLimit:
     """Makes dependencies that limit a route or a router. Pass `app`, or call `init_app` once the application exists.
 
-    `fail` and `on_error` are as in stint.asgi.RateLimitMiddleware. At the server's shutdown the limiter's queued
-    settlements and refunds are flushed.
+    `fail`, `on_error` and `denial_body` are as in stint.asgi.RateLimitMiddleware. At the server's shutdown the
+    limiter's queued settlements and refunds are flushed.
     """
 
     def __init__(
@@ -39,10 +41,12 @@ class RateLimit:
         limiter: AsyncLimiter,
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
+        denial_body: Callable[[Result, Request], DenialBody | Awaitable[DenialBody]] | None = None,
     ) -> None:
         if not isinstance(limiter, AsyncLimiter):
             raise TypeError("FastAPI's dependencies need a stint.AsyncLimiter")
         self._limiter, self._fail, self._on_error = limiter, fail, on_error
+        self._denial_body = denial_body
         if app is not None:
             self.init_app(app)
 
@@ -66,6 +70,7 @@ class RateLimit:
         skip: Callable[[Request], bool | Awaitable[bool]] | None = None,
         fail: Literal["open", "closed"] | None = None,
         refund: Callable[[int], bool | Awaitable[bool]] | None = None,
+        denial_body: Callable[[Result, Request], DenialBody | Awaitable[DenialBody]] | None = None,
     ) -> params.Depends:
         """Returns an item for `dependencies`. The options are those of stint.asgi.RateLimitMiddleware.
 
@@ -83,7 +88,7 @@ class RateLimit:
                 suppliers[name] = option
                 options[name] = lambda request, name=name: request._supplied.get(name)
         options |= {"skip": skip, "fail": fail or self._fail, "on_error": self._on_error, "refund": refund}
-        layer = MiddlewareLayer(self._limiter, **options, awaits=True)
+        layer = MiddlewareLayer(self._limiter, **options, denial_body=denial_body or self._denial_body, awaits=True)
         required = suppliers.keys() - {"key"}
 
         async def rate_limit(connection: HTTPConnection) -> None:

@@ -14,7 +14,9 @@ import flask
 from ._connection.runtime import run_sync
 from ._errors import StintError
 from ._limiter import Limiter
+from ._result import Result
 from ._web import middleware as _middleware
+from ._web.denial import DenialBody
 from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, wait_for_delay
 from ._web.flask_routes import RouteLimit, record_limit, reject_bare_decorator
 from ._web.keys import RequestKey, names_credential
@@ -53,8 +55,8 @@ class _RequestChecks(list[_middleware.RequestCheck]):
 class RateLimit:
     """Checks each request of an application or a blueprint, as a before_request function.
 
-    The options are those of stint.wsgi.RateLimitMiddleware. With only `limiter`, `fail` and `on_error`, it limits
-    nothing but the views that it decorates.
+    The options are those of stint.wsgi.RateLimitMiddleware. With only `limiter`, `fail`, `on_error` and `denial_body`,
+    it limits nothing but the views that it decorates.
     """
 
     def __init__(
@@ -70,13 +72,15 @@ class RateLimit:
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
         refund: Callable[[int], bool] | None = _OMITTED,
+        denial_body: Callable[[Result, Request], DenialBody] | None = None,
     ) -> None:
         if not isinstance(limiter, Limiter):
             raise TypeError("the Flask extension needs a stint.Limiter")
         self._limiter, self._fail, self._on_error = limiter, fail, on_error
+        self._denial_body = denial_body
         options = {"policy": policy, "key": key, "cost": cost, "limits": limits, "skip": skip, "refund": refund}
         given = {name: option for name, option in options.items() if option is not _OMITTED}
-        self._layer = self._make_layer(fail, **given) if given else None
+        self._layer = self._make_layer(fail, denial_body=denial_body, **given) if given else None
         self._apps: WeakSet[Any] = WeakSet()
         if app is not None:
             self.init_app(app)
@@ -99,15 +103,16 @@ class RateLimit:
         skip: Callable[[Request], bool] | None = None,
         fail: Literal["open", "closed"] | None = None,
         refund: Callable[[int], bool] | None = None,
+        denial_body: Callable[[Result, Request], DenialBody] | None = None,
     ) -> Callable[[V], V]:
-        """Returns a decorator that limits a view. It inherits only the limiter, `on_error`, and the default `fail`.
+        """Returns a decorator that limits a view. It inherits only the limiter, `on_error`, `fail` and `denial_body`.
 
         A denial is raised as an HTTPException, so that a caller cannot take it for the function's result.
         """
         if callable(policy):
             reject_bare_decorator(policy)
         options = {"policy": policy, "key": key, "cost": cost, "limits": limits, "skip": skip, "refund": refund}
-        layer = self._make_layer(fail or self._fail, **options)
+        layer = self._make_layer(fail or self._fail, denial_body=denial_body or self._denial_body, **options)
 
         def decorate(view: V) -> V:
             validate_view(view, "add the decorator to the attribute `decorators` of the class")
@@ -155,7 +160,7 @@ def _check_request(limiter: Limiter, layer: _middleware.MiddlewareLayer) -> Any:
         wait_for_delay(check)
         return None
     status = format_status(check.result.status)
-    return flask.current_app.response_class(check.result._body, status, check.denial_headers())
+    return flask.current_app.response_class(check.denial_body, status, check.denial_headers())
 
 
 def _get_request() -> Any:

@@ -6,7 +6,9 @@ from typing import Any, Literal
 from ._connection.runtime import run_sync
 from ._errors import StintError
 from ._limiter import Limiter
+from ._result import Result
 from ._web import middleware as _middleware
+from ._web.denial import DenialBody
 from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, wait_for_delay
 from ._web.keys import RequestKey
 from ._web.layers import Field
@@ -37,6 +39,9 @@ class RateLimitMiddleware:
     (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; by default, the policies'
     failure modes decide. `refund` is a function of the response's status; if it returns true, the request's cost is
     given back in the background.
+
+    `denial_body` is a function of the result and the request, which returns the body and the content type of a 429.
+    If it fails, the error is logged and the default body is sent.
     """
 
     def __init__(
@@ -52,6 +57,7 @@ class RateLimitMiddleware:
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
         refund: Callable[[int], bool] | None = None,
+        denial_body: Callable[[Result, Request], DenialBody] | None = None,
     ) -> None:
         if not isinstance(limiter, Limiter):
             raise TypeError("WSGI middleware needs a stint.Limiter")
@@ -66,6 +72,7 @@ class RateLimitMiddleware:
             fail=fail,
             on_error=on_error,
             refund=refund,
+            denial_body=denial_body,
         )
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
@@ -81,7 +88,7 @@ class RateLimitMiddleware:
             result = check.result
             if not result.allowed:
                 start_response(format_status(result.status), check.denial_headers())
-                return [] if check.request.method == "HEAD" else [result._body]
+                return [] if check.request.method == "HEAD" else [check.denial_body]
             wait_for_delay(check)
             if self._layer.refund is not None:
                 return self._serve_refundable(check, environ, start_with_fields)

@@ -47,7 +47,7 @@ async def send_denial(check: RequestCheck, scope: Message, receive: Receive, sen
         if response not in (scope.get("extensions") or ()):
             return await close_socket(send)
     await send({"type": response + ".start", "status": check.result.status, "headers": _denial_headers(check, scope)})
-    await send({"type": response + ".body", "body": check.result._body})
+    await send({"type": response + ".body", "body": check.denial_body})
 
 
 async def close_socket(send: Send) -> None:

@@ -61,7 +61,7 @@ def make_denial(check: RequestCheck) -> Any:
     result = check.result
     if result.allowed:
         return None
-    response = _Denial(result._body, status=result.status, headers=check.denial_headers())
+    response = _Denial(check.denial_body, status=result.status, headers=check.denial_headers())
     # Suppress Django's error log for a 503, which by default emails the admins. This package already logs the outage.
     response._has_been_logged = result.status == 503
     return response

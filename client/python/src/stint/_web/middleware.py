@@ -14,6 +14,7 @@ from .._calls.blocks import Addresses
 from .._calls.driver import Driver
 from .._clock import clock
 from .._connection.endpoint import Command
+from .._connection.runtime import run_sync
 from .._errors import Overloaded, StintError, Unavailable, UnknownPolicy
 from .._limiter import AsyncLimiter, Limiter
 from .._log import ErrorLog
@@ -21,6 +22,7 @@ from .._names import counter_name
 from .._result import Result
 from .address import Address
 from .admission import Hold, admit
+from .denial import Content, parse_denial_body
 from .diagnosis import attribute_blocks, find_unknown_policies
 from .keys import RequestKey, make_key
 from .layers import Field, RequestCharges, drop_superseded_fields
@@ -72,14 +74,18 @@ class MiddlewareLayer:
         fail: str | None = None,
         on_error: Callable[..., object] | None = None,
         refund: object = None,
+        denial_body: object = None,
         awaits: bool = False,
     ) -> None:
-        validate_options(policy, key, cost, limits, skip, fail, on_error, refund)
-        if not awaits and any(map(inspect.iscoroutinefunction, (policy, key, cost, limits, skip, on_error, refund))):
+        validate_options(policy, key, cost, limits, skip, fail, on_error, refund, denial_body)
+        callbacks = policy, key, cost, limits, skip, on_error, refund, denial_body
+        if not awaits and any(map(inspect.iscoroutinefunction, callbacks)):
             raise TypeError("the callbacks of WSGI middleware cannot be async")
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
         self._fail, self._on_error = fail, on_error
+        self._denial_body = denial_body
         self.refund = refund
+        self.awaits = awaits
         self.check_options: Command = (b"WITH", b"MODES") if fail is None else ()
         self.shared = shared_state_for(limiter)
         self.log = ErrorLog(clock)
@@ -126,6 +132,18 @@ class MiddlewareLayer:
             return self._fail == "open"
         return not isinstance(error, Overloaded) and not self._learner.modes.fails_closed(entries)
 
+    async def render_denial(self, result: Result, request: Request) -> Content | None:
+        """Returns the application's own content for a 429, or None for the default."""
+        if self._denial_body is None:
+            return None
+        try:
+            call = _call_option(self._denial_body, result, request)
+            # In a blocking adapter, an awaitable that suspends must fail here, and not the whole check.
+            return parse_denial_body(await call if self.awaits else run_sync(call))
+        except Exception as error:  # the request must still be denied
+            self.log.write(error, "the function denial_body has failed, so the 429 has the default body")
+            return None
+
     async def report_error(self, error: StintError, request: Request, effect: str) -> None:
         self.log.write(error, effect)
         if self._on_error is not None:
@@ -144,6 +162,7 @@ class RequestCheck:
     refund_pending = False  # the request is charged, and the option `refund` has not seen its status yet
     _charged: Sequence[Entry] = ()
     _limit_charges: Sequence[LimitCharge] = ()  # what a refund withdraws
+    _own_denial: Content | None = None  # from the option `denial_body`
 
     def __init__(self, layer: MiddlewareLayer, driver: Driver, request: Request, record: RequestCharges) -> None:
         self.layer, self.request, self._driver, self._record = layer, request, driver, record
@@ -160,6 +179,8 @@ class RequestCheck:
             self.result = await self._apply_failure_mode(error, self.layer.fails_open(error, []))
         else:
             self.result = await self._check_limits(entries)
+        if self.result.status == 429:
+            self._own_denial = await self.layer.render_denial(self.result, self.request)
 
     def response_headers(self, present: Iterable[Field] = ()) -> list[Field]:
         """Returns the headers to add to the application's response, which already has the headers in `present`."""
@@ -171,12 +192,19 @@ class RequestCheck:
     def has_other_layers(self) -> bool:
         return len(self._record.layers) > 1
 
+    @property
+    def denial_body(self) -> bytes:
+        return self.result._body if self._own_denial is None else self._own_denial.body
+
     def denial_headers(self) -> list[Field]:
         fields = self.response_headers()
+        if self._own_denial is not None:
+            fields = [(name, value) for name, value in fields if name.lower() != "content-type"]
+            fields.append(("Content-Type", self._own_denial.content_type))
         if "origin" in self.request.headers:
             exposed = [name for name, _ in fields if name.lower() not in NOT_EXPOSED]
             fields += [(EXPOSE, ", ".join(exposed))] if exposed else []
-        return [*fields, ("Content-Length", str(len(self.result._body)))]
+        return [*fields, ("Content-Length", str(len(self.denial_body)))]
 
     async def refund_by_status(self, status: int) -> None:
         """Queues the request's refunds if the option `refund` selects this status. Only the first status counts."""
@@ -277,8 +305,8 @@ class RequestCheck:
         self.refund_pending = self.layer.refund is not None
 
 
-async def _call_option(option: Any, argument: Request | int) -> Any:
-    value = option(argument)
+async def _call_option(option: Any, *arguments: object) -> Any:
+    value = option(*arguments)
     return await value if hasattr(value, "__await__") else value
 
 

@@ -14,6 +14,7 @@ def validate_options(
     fail: object = None,
     on_error: object = None,
     refund: object = None,
+    denial_body: object = None,
 ) -> None:
     if (policy is None) == (limits is None) or (limits is not None and (key is not None or cost != 1)):
         raise TypeError("a rate limit needs either policy, with an optional key and cost, or limits")
@@ -26,6 +27,8 @@ def validate_options(
             raise TypeError(f"{name} must be a function of the request")
     if refund is not None and not callable(refund):
         raise TypeError("refund must be a function of the response's status")
+    if denial_body is not None and not callable(denial_body):
+        raise TypeError("denial_body must be a function of the result and the request")
 
 
 def validate_view(view: object, advice_for_class: str) -> None:
