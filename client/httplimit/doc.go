@@ -70,7 +70,8 @@
 //
 // Each of these signs of a wrong setup is logged by log/slog once per client, with the fix: a request has no
 // address, the address looks like a proxy's, a public peer names the address in a header, a key function of yours
-// returns another address than the client's, or a preflight reaches the limiter.
+// returns another address than the client's, a preflight reaches the limiter, or a handler with a refund or a lease
+// writes nothing.
 //
 // # Layers
 //

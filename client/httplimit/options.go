@@ -71,6 +71,9 @@ func Skip(skip func(*http.Request) bool) Option { return func(m *middleware) { m
 // the status counts as 500, and goes on. A request stays charged if it has no status, as after a WebSocket's upgrade
 // or a panic with http.ErrAbortHandler.
 //
+// A handler that writes nothing has no status either, because a framework such as Echo may write an error later. So to
+// have an empty response refunded, call w.WriteHeader(200).
+//
 // In an outage, a refund is queued for up to 10 minutes, so call client.Client.Close before the process exits. A refund
 // that is given up is logged with log/slog. For costs that you bill, use client.Client.Reserve in the handler.
 //

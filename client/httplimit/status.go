@@ -14,8 +14,10 @@ import (
 
 // serveAndReportStatus runs next, and then calls report with the response's status. A panic before the status counts
 // as 500, and continues after the call. report is not called if the handler takes over the connection, or aborts
-// before the status.
-func serveAndReportStatus(w http.ResponseWriter, r *http.Request, next http.Handler, report func(status int)) {
+// or returns before the status: a framework may still write an error in place of net/http's implicit 200.
+//
+// hasWritten is false if the handler has not even called WriteHeader with a code that is no final status.
+func serveAndReportStatus(w http.ResponseWriter, r *http.Request, next http.Handler, report func(status int)) (hasWritten bool) {
 	var status firstStatus
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -29,7 +31,7 @@ func serveAndReportStatus(w http.ResponseWriter, r *http.Request, next http.Hand
 		}
 	}()
 	next.ServeHTTP(status.watch(w), r)
-	status.set(http.StatusOK)
+	return status.code.Load() != 0 || status.hasWrittenHeader.Load()
 }
 
 // isAbort reports whether a panic's value says that the request was abandoned. Refunding such a request would let
@@ -40,9 +42,12 @@ func isAbort(cause any) bool {
 }
 
 // firstStatus keeps the first status that it is given, as a response does. It is 0 until then.
-type firstStatus struct{ code atomic.Int64 }
+type firstStatus struct {
+	code             atomic.Int32
+	hasWrittenHeader atomic.Bool // with any code, such as the -1 by which the manual's recipe for Gin reports no status
+}
 
-func (s *firstStatus) set(code int) { s.code.CompareAndSwap(0, int64(code)) }
+func (s *firstStatus) set(code int) { s.code.CompareAndSwap(0, int32(code)) }
 
 // watch returns a ResponseWriter that has the same interfaces as w, and records its status in s. A hijacked
 // connection gets the status 101.
@@ -51,6 +56,7 @@ func (s *firstStatus) watch(w http.ResponseWriter) http.ResponseWriter {
 		WriteHeader: func(next httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc {
 			return func(code int) {
 				next(code)
+				s.hasWrittenHeader.Store(true)
 				if code >= http.StatusOK || code == http.StatusSwitchingProtocols { // after another 1xx, the final status follows
 					s.set(code)
 				}

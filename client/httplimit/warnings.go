@@ -21,6 +21,7 @@ const (
 	chosenAddress
 	keyIsAddress
 	preflightsCharged
+	nothingWritten
 )
 
 var warningTexts = [...]string{
@@ -36,6 +37,8 @@ var warningTexts = [...]string{
 		`return "" from your key function for the client's address, or use httplimit.Header or httplimit.Address`,
 	preflightsCharged: "stint: preflights are charged, because they reach the limiter before a CORS layer: " +
 		"wrap the limiter in your CORS layer, as in cors(limited(handler))",
+	nothingWritten: "stint: a handler has written nothing, so its request gets no refund, and any lease has ended before the response: " +
+		"call w.WriteHeader(200) in the handler, or under a framework such as Echo or Gin, use its recipe in docs/reference/frameworks.md",
 }
 
 // warnings logs each warning once. All middleware of one client shares the set of logged warnings.
@@ -88,6 +91,14 @@ func (w warnings) warnIfKeyIsAddress(r *http.Request, from clientAddress, key, p
 func (w warnings) warnIfPreflight(r *http.Request) {
 	if r.Method == http.MethodOptions && r.Header.Get("Origin") != "" && r.Header.Get("Access-Control-Request-Method") != "" {
 		w.warnOnce(r, preflightsCharged)
+	}
+}
+
+// warnIfResponseIsMissing is called when a handler with a refund or a lease has returned without writing. That is normal
+// after a hang-up or a timeout, and after an upgrade, whose Hijack may reach the connection through Unwrap.
+func (w warnings) warnIfResponseIsMissing(r *http.Request) {
+	if r.Context().Err() == nil && r.Header.Get("Upgrade") == "" {
+		w.warnOnce(r, nothingWritten)
 	}
 }
 

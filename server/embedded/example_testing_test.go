@@ -40,7 +40,9 @@ func Example_testing() {
 	api := httplimit.New(c, "quota", httplimit.Address(), refund)(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/broken" {
 			w.WriteHeader(http.StatusInternalServerError)
+			return
 		}
+		w.WriteHeader(http.StatusOK)
 	}))
 	get := func(path string) int {
 		w := httptest.NewRecorder()

@@ -101,7 +101,10 @@ func TestAnIdleMiddlewareLearnsAnEdit(t *testing.T) {
 func TestARefundOutlastsAnOutage(t *testing.T) {
 	overLink(t, func(t *testing.T, _ *site, l *link, limits *client.Client) {
 		limited := New(limits, "exact", sameKey, costing(3), Refund(func(int) bool { return true }))
-		send(limited(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { l.setCut(true) })), "/")
+		send(limited(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			l.setCut(true)
+			w.WriteHeader(http.StatusOK)
+		})), "/")
 		time.Sleep(8 * time.Second)
 		l.setCut(false)
 		time.Sleep(10 * time.Second)
