@@ -57,7 +57,7 @@ func TestReadme(t *testing.T) {
 
 	program := filepath.Join(t.TempDir(), "api")
 	for _, b := range blocks(t, "docs/reference/frameworks.md") {
-		if b[1] == "go" {
+		if b[1] == "go" && strings.HasPrefix(b[2], "package ") {
 			// With more time, no request passes for want of a decision on a busy machine.
 			text := strings.NewReplacer("127.0.0.1:6390", addr, "127.0.0.1:8000", api, "client.Options{", "client.Options{Timeout: 60e9,").Replace(b[2])
 			if err := os.WriteFile(program+".go", []byte(text), 0o644); err != nil {

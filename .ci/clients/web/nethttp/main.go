@@ -1,13 +1,14 @@
-// The net/http app of client/testdata/middleware.toml. .ci/lib/packages/web_app.py describes an app.
+// The Go apps of client/testdata/middleware.toml. .ci/lib/packages/web_app.py describes an app.
+//
+// This file has what they share. router.go makes it the net/http app, and those of ../echo and ../gin replace that file.
 package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"log"
 	"net"
 	"net/http"
@@ -28,6 +29,7 @@ type layer struct {
 	OwnKey                                   string `json:"own_key"`
 	PolicyFrom                               string `json:"policy_from"`
 	SkipMethod                               string `json:"skip_method"`
+	DenialType                               string `json:"denial_type"`
 	Cost                                     int64
 	Refund                                   []int // statuses
 }
@@ -87,22 +89,7 @@ func (a *app) build() {
 	var err error
 	a.limits, err = client.New(options)
 	must(err)
-
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", a.handle)
-	mux.HandleFunc("/any", a.handle)
-	mux.HandleFunc("GET /stream", a.stream)
-	mux.HandleFunc("GET /settle", a.settle)
-	a.handler = mux
-	if a.CORS == "inside" {
-		a.handler = allowOrigins(a.handler)
-	}
-	for _, l := range slices.Backward(a.Layers) {
-		a.handler = a.newMiddleware(l)(a.handler)
-	}
-	if a.CORS == "outside" {
-		a.handler = allowOrigins(a.handler)
-	}
+	a.handler = a.newRouter()
 }
 
 func (a *app) addressKey() httplimit.Key {
@@ -120,7 +107,12 @@ func (a *app) newKey(l layer) httplimit.Key {
 	case l.Secret != "":
 		key = httplimit.SecretHeader(l.Secret)
 	case l.OwnKey != "":
-		key = func(r *http.Request) string { return r.Header.Values(l.OwnKey)[0] }
+		key = func(r *http.Request) string {
+			if r.Header.Values(l.OwnKey) == nil {
+				panic("the key function has failed")
+			}
+			return user(r)
+		}
 	default:
 		return a.addressKey()
 	}
@@ -167,26 +159,19 @@ func (a *app) newOptions(l layer) []httplimit.Option {
 	if l.Refund != nil {
 		options = append(options, httplimit.Refund(func(status int) bool { return slices.Contains(l.Refund, status) }))
 	}
+	if l.DenialType != "" {
+		options = append(options, httplimit.Refuse(func(w http.ResponseWriter, r *http.Request, d *httplimit.Decision) {
+			w.Header().Set("Content-Type", l.DenialType)
+			w.WriteHeader(d.Status())
+			fmt.Fprintf(w, "slöw down: %s %s", d.Limits[0].Reason, user(r))
+		}))
+	}
 	if l.Also == "slots" {
 		options = append(options, httplimit.AndRunning(l.Also, a.addressKey()))
 	} else if l.Also != "" {
 		options = append(options, httplimit.And(l.Also, a.addressKey()))
 	}
 	return options
-}
-
-func allowOrigins(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Access-Control-Allow-Origin", "*")
-		if r.Method == http.MethodOptions && r.Header.Get("Access-Control-Request-Method") != "" {
-			w.Header().Set("Access-Control-Allow-Methods", "GET")
-			w.Header().Set("Access-Control-Allow-Headers", "X-Api-Key")
-			w.WriteHeader(http.StatusNoContent)
-			return
-		}
-		w.Header().Set("Access-Control-Expose-Headers", "X-Trace")
-		next.ServeHTTP(w, r)
-	})
 }
 
 // readBackend passes on the lines of the backend until it ends or ctx does.
@@ -203,13 +188,14 @@ func (a *app) readBackend(ctx context.Context, use func(line string)) {
 	}
 }
 
-func (a *app) handle(w http.ResponseWriter, _ *http.Request) {
+// readResponse returns the status and the body that the backend tells a handler to send.
+func (a *app) readResponse() (status int, body string) {
 	a.readBackend(context.Background(), func(line string) {
-		word, body, _ := strings.Cut(line, " ")
-		status, _ := strconv.Atoi(word)
-		w.WriteHeader(status)
-		_, _ = io.WriteString(w, body)
+		var word string
+		word, body, _ = strings.Cut(line, " ")
+		status, _ = strconv.Atoi(word)
 	})
+	return cmp.Or(status, http.StatusOK), body
 }
 
 func (a *app) stream(w http.ResponseWriter, r *http.Request) {
@@ -250,13 +236,4 @@ func (a *app) stream(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, line)
 		_ = http.NewResponseController(w).Flush()
 	})
-}
-
-func (a *app) settle(w http.ResponseWriter, r *http.Request) {
-	cost, _ := strconv.ParseInt(r.FormValue("cost"), 10, 64)
-	err := a.limits.Settle(r.Context(), r.FormValue("id"), client.For("tokens", "acme", client.Cost(cost)))
-	if !errors.Is(err, client.ErrNoReceipt) {
-		must(err)
-	}
-	fmt.Fprint(w, err == nil)
 }
