@@ -96,7 +96,14 @@ class TrackedCheck:
         if leases and self.renews:
             self._stop = self.driver.new_event()
             self.driver.renewals.add(self._stop)
-            self.driver.spawn(self._renew_leases(leases, self._stop))
+            renewal = self._renew_leases(leases, self._stop)
+            try:
+                self.driver.spawn(renewal)
+            except RuntimeError:  # out of threads. The caller gets the error, and nothing with which to end the leases
+                renewal.close()
+                self.driver.renewals.discard(self._stop)
+                self.cancel_in_background()
+                raise
 
     def _state_from_row(self, row: list[Any]) -> State:
         by_failure_mode = row[REASON] in FAILURE_MODES

@@ -28,23 +28,24 @@ _ERROR_STATUSES = {
     SuspiciousOperation: 400,
 }
 
-
-type _OpenCheck = tuple[RequestCheck, weakref.finalize[Any, Any] | None]
-
 # By class, because gevent may replace threading.local after this import, as under gunicorn --preload. An instance of
 # the original class would be shared by all requests of a worker.
 _locals: dict[type, threading.local] = {}
 
 
-def _get_open_checks() -> list[_OpenCheck]:
-    """Returns the checks of this thread's request whose response is yet to be rendered or streamed, with any finalizer.
+def _get_open_checks() -> weakref.WeakSet[RequestCheck]:
+    """Returns the checks of this thread's request whose response is yet to be rendered or streamed.
 
-    After a disconnect or an error, Django may drop that response. A finalizer is not enough, because REST framework's
-    request refers to its response. Under ASGI too, each request has a thread, in which Django sends the signals.
+    After a disconnect or an error, Django may drop that response. The check's finalizer may run late, because REST
+    framework's request and response form a cycle. Under ASGI too, each request has a thread, in which Django sends the
+    signals. The references are weak, because Django sends no signal if the server raises for the response.
     """
     if threading.local not in _locals:
         _locals.setdefault(threading.local, threading.local())
-    checks: list[_OpenCheck] = vars(_locals[threading.local]).setdefault("checks", [])
+    local = _locals[threading.local]
+    if not hasattr(local, "checks"):
+        local.checks = weakref.WeakSet()
+    checks: weakref.WeakSet[RequestCheck] = local.checks
     return checks
 
 
@@ -87,9 +88,8 @@ def finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
         _report_status(check, request, response)
     if check.hold is not None and response.streaming:
         body_class = _LeaseHoldingAsyncBody if response.is_async else LeaseHoldingBody
-        body = body_class(response.streaming_content, check)
-        response.streaming_content = body
-        _get_open_checks().append((check, body.finalizer))
+        response.streaming_content = body_class(response.streaming_content, check)
+        _get_open_checks().add(check)
     elif check.hold is not None:
         run_sync(check.end())
     return response
@@ -102,7 +102,7 @@ def _finish_after_rendering(check: RequestCheck, request: Any, response: Any) ->
     """
     render = response.render
     if check.hold is not None:
-        _get_open_checks().append((check, None))
+        _get_open_checks().add(check)
 
     def render_and_finish() -> Any:
         vars(response).pop("render", None)  # a cache may pickle the response
@@ -184,10 +184,8 @@ def _forget_open_checks(**_: object) -> None:
 
 def _end_open_checks(**_: object) -> None:
     checks = _get_open_checks()
-    while checks:
-        check, finalizer = checks.pop()
-        if finalizer is not None:
-            finalizer.detach()
+    for check in list(checks):
+        checks.discard(check)
         run_sync(check.end())
 
 
@@ -201,7 +199,6 @@ class _LeaseHoldingAsyncBody:
 
     def __init__(self, body: AsyncIterator[bytes], check: RequestCheck) -> None:
         self._body, self._check = body, check
-        self.finalizer = weakref.finalize(self, check.release_in_background)
 
     def __aiter__(self) -> _LeaseHoldingAsyncBody:
         return self
@@ -214,5 +211,4 @@ class _LeaseHoldingAsyncBody:
             raise
 
     def close(self) -> None:
-        self.finalizer.detach()
         run_sync(self._check.end())

@@ -1,7 +1,6 @@
 """Helpers for the blocking adapters: WSGI environ access, leaky bucket delays, and a body that holds leases."""
 
 import time
-import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from http import HTTPStatus
 from typing import Any
@@ -60,8 +59,6 @@ class LeaseHoldingBody:
 
     def __init__(self, body: Iterable[Any], check: RequestCheck) -> None:
         self._body, self._check = body, check
-        # Other middleware may drop a response without closing it.
-        self.finalizer = weakref.finalize(self, check.release_in_background)
 
     def __iter__(self) -> Iterator[Any]:
         try:
@@ -73,7 +70,6 @@ class LeaseHoldingBody:
         run_sync(self._check.end())  # test clients do not always close a body that they have read
 
     def close(self) -> None:
-        self.finalizer.detach()  # the finalizer keeps the request alive, and a request may refer to its response
         try:
             if hasattr(self._body, "close"):
                 self._body.close()

@@ -6,6 +6,7 @@ calls `end`. If `refund_pending` is set, the adapter also passes the response's 
 
 import inspect
 import json
+import weakref
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
@@ -163,6 +164,7 @@ class RequestCheck:
     _charged: Sequence[Entry] = ()
     _limit_charges: Sequence[LimitCharge] = ()  # what a refund withdraws
     _own_denial: Content | None = None  # from the option `denial_body`
+    _finalizer: weakref.finalize[Any, Any] | None = None
 
     def __init__(self, layer: MiddlewareLayer, driver: Driver, request: Request, record: RequestCharges) -> None:
         self.layer, self.request, self._driver, self._record = layer, request, driver, record
@@ -179,6 +181,11 @@ class RequestCheck:
             self.result = await self._apply_failure_mode(error, self.layer.fails_open(error, []))
         else:
             self.result = await self._check_limits(entries)
+        if self.hold is not None and not self.layer.awaits:
+            # Flask, Django and WSGI middleware may drop a request or its response after an exception, with no hook to
+            # call `end`. The finalizer must not refer to the request, which may keep this check alive.
+            leases = self.layer.shared, self._charged, self._driver.lease_policies
+            self._finalizer = weakref.finalize(self, _release_abandoned, self.hold, self._record, *leases)
         if self.result.status == 429:
             self._own_denial = await self.layer.render_denial(self.result, self.request)
 
@@ -226,26 +233,23 @@ class RequestCheck:
         `raised` means that the application has raised an Exception. A cancellation is not one, because a caller could
         otherwise get a refund by disconnecting.
         """
-        if raised:
-            await self.refund_by_status(EXCEPTION_STATUS)
-        hold = self._take_hold()
-        if hold is not None:
-            try:
-                await hold.release()
-            except StintError as error:
-                await self.layer.report_error(error, self.request, "a concurrency limit may be inexact")
+        try:
+            if raised:
+                await self.refund_by_status(EXCEPTION_STATUS)
+        finally:  # also if the application's function is cancelled or interrupted
+            await self._release_leases()
 
-    def release_in_background(self) -> None:
-        """Releases the leases without waiting, so it is safe in a finalizer."""
-        hold = self._take_hold()
-        if hold is not None:
-            hold.release_in_background()
-
-    def _take_hold(self) -> Hold | None:
+    async def _release_leases(self) -> None:
         hold, self.hold = self.hold, None
-        if hold is not None:
-            self._record.forget_leases(self.layer.shared, self._charged, self._driver.lease_policies)
-        return hold
+        if hold is None:
+            return
+        if self._finalizer is not None:
+            self._finalizer.detach()
+        self._record.forget_leases(self.layer.shared, self._charged, self._driver.lease_policies)
+        try:
+            await hold.release()
+        except StintError as error:
+            await self.layer.report_error(error, self.request, "a concurrency limit may be inexact")
 
     async def _check_limits(self, entries: list[Entry], is_recheck: bool = False) -> Result:
         layer, driver, shared = self.layer, self._driver, self.layer.shared
@@ -303,6 +307,14 @@ class RequestCheck:
             record.refundable = RefundableCharges()
         self._limit_charges = record.refundable.record_layer(self.layer.shared, entries, due, result, checked_at)
         self.refund_pending = self.layer.refund is not None
+
+
+def _release_abandoned(
+    hold: Hold, record: RequestCharges, limiter: object, charged: Sequence[Entry], leasing: set[bytes]
+) -> None:
+    """Releases the leases of a check that nobody can end any more. It does not wait, so it is safe in a finalizer."""
+    record.forget_leases(limiter, charged, leasing)
+    hold.release_in_background()
 
 
 async def _call_option(option: Any, *arguments: object) -> Any:
