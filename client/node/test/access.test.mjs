@@ -109,6 +109,7 @@ test("a Unix socket that is given up is closed", async (t) => {
 for (const [name, host, setup, want] of [
   ["connects", "localhost", "", "true"],
   ["connects under Jest's fake timers", "localhost", "globalThis.process = Object.create(process, { nextTick: { value() {} } });", "true"],
+  ["connects if the name has a final dot", "localhost.", "", "true"],
   ["checks the certificate's name", "other.localhost", "", "AuthError"],
 ]) {
   test(`TLS to a name whose first address refuses ${name}`, () => {

@@ -77,6 +77,6 @@ function parseEndpoint(text: string, tls?: ConnectionOptions): Endpoint {
   }
   const host = url.hostname.replace(/^\[|\]$/g, "");
   const port = Number(url.port || DEFAULT_PORT);
-  const servername = isIP(host) ? undefined : host;
+  const servername = isIP(host) ? undefined : host.replace(/\.$/, ""); // a TLS name has no final dot (RFC 6066, section 3)
   return { name: `${url.hostname}:${port}`, socket: { host, port, tls: secure ? { servername, ...tls, ...files } : undefined }, auth, db };
 }
