@@ -1,12 +1,12 @@
 // Each layer imports only from itself and from those before it. Imports of types count too.
 const LAYERS = {
-  shared: "^src/(?!(limiter|index|express|fastify|testing)\\.ts$)[^/]+$",
+  shared: "^src/(?!(limiter|index|express|fastify|fetch|hono|nest|testing)\\.ts$)[^/]+$",
   connection: "^src/connection/",
   calls: "^src/calls/",
   reservations: "^src/reservations/",
   limiter: "^src/limiter\\.ts$",
   web: "^src/web/",
-  public: "^src/(index|express|fastify)\\.ts$",
+  public: "^src/(index|express|fastify|fetch|hono|nest)\\.ts$",
   fixture: "^src/(fixture/|testing\\.ts$)",
 };
 const paths = Object.values(LAYERS);

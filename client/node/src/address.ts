@@ -14,8 +14,11 @@ export function parseAddress(text: string | undefined): string | undefined {
   if (typeof text !== "string") return undefined;
   const ipv4 = text.startsWith("::ffff:") ? text.slice(7) : text; // the usual case on a dual-stack listener
   if (isIPv4(ipv4)) return ipv4;
-  const host = text.trim().replace(/^\[(.*)\](:\d+)?$|^([^:]*):\d+$/, "$1$3").replace(/%.*/, "");
-  if (isIPv4(host)) return host;
+  const [, bracketed, bare, port] = /^(?:\[(.*)\]|([^:]*))(?::(\d+))?$/.exec(text.trim()) ?? [];
+  if (Number(port) > 65535) return undefined;
+  const zoned = bracketed ?? bare ?? text.trim();
+  if (isIPv4(zoned)) return zoned;
+  const host = zoned.replace(/%.*/, "");
   if (!isIPv6(host)) return undefined;
   const address = canonicalizeIPv6(host);
   const mapped = /^::ffff:(\w+):(\w+)$/.exec(address);

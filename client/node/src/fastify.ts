@@ -1,8 +1,9 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction, RouteHandlerMethod } from "fastify";
 import "./index.js"; // first load the code that needs Node's built-in modules; see runtime.ts
+import { makeLayer } from "./web/copies.js";
+import { makeFastifyExchange } from "./web/fastifyexchange.js";
 import { addRateLimitHeaders } from "./web/fields.js";
-import { type Framework, MiddlewareLayer, type MiddlewareOptions } from "./web/middleware.js";
-import type { SetupHints } from "./web/warnings.js";
+import type { MiddlewareOptions } from "./web/options.js";
 
 export { header, plainHeader, secretHeader } from "./web/keys.js";
 
@@ -17,28 +18,19 @@ export type RateLimitOptions = MiddlewareOptions<FastifyRequest> & {
 
 type Hook = (request: FastifyRequest, reply: FastifyReply, done: HookHandlerDoneFunction) => void;
 
-const HINTS: SetupHints = {
-  socket: "create the server with trustProxy: (address, hop) => hop === 0",
-  proxy: 'set trustProxy to the addresses of your proxies, as in Fastify({ trustProxy: "10.0.0.0/8" })',
-  cors: "register @fastify/cors before the limiter",
-};
-
-const FASTIFY: Framework<FastifyRequest> = {
-  hints: () => HINTS,
-  trustsEveryProxy: () => false, // Fastify does not expose its trustProxy option
-};
-
 /** Returns a hook for single routes. The client's address is `request.ip`, which follows the option `trustProxy`. */
 export function rateLimitHook(options: MiddlewareOptions<FastifyRequest>): Hook {
-  const layer = new MiddlewareLayer(options, FASTIFY);
+  const layer = makeLayer(options);
   // The hook takes a callback, so that the handler cannot run after a denial, however long the onSend hooks take.
   return (request, reply, done) => {
-    const exchange = { request, incoming: request.raw, response: reply.raw, reply, ip: request.ip };
+    // It cannot also return a promise, because Fastify would then continue twice.
+    if (typeof done !== "function") throw new TypeError("rateLimitHook cannot be awaited: list it among the route's hooks, or pass it done");
+    const exchange = makeFastifyExchange(request, reply);
     layer
       .decide(exchange)
       .then((verdict) => {
         if (reply.sent) return;
-        addRateLimitHeaders(exchange, verdict);
+        addRateLimitHeaders(exchange, exchange, verdict);
         if (verdict.allowed) done();
         else reply.code(verdict.status).send(Buffer.from(verdict.body)); // for a string, Fastify would add a charset
       })

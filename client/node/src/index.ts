@@ -1,5 +1,6 @@
 // The package ships only as CommonJS, which `import` can also load.
 import { removeRequireShim } from "./runtime.js";
+import "./web/copies.js"; // lets the middleware of another copy use this copy's limiters
 
 export { addressKey } from "./address.js";
 export type { Unsettled } from "./calls/backlog.js";

@@ -1,6 +1,7 @@
 // Workarounds for environments other than CommonJS on Node. index.ts loads this file first.
 
 export const IS_WORKERD = typeof navigator === "object" && navigator.userAgent === "Cloudflare-Workers";
+export const IS_BUN = "Bun" in globalThis;
 
 // In an ESM bundle of esbuild, CommonJS can load Node's modules only through a global `require`. ioredis needs them too.
 const needsRequireShim = !canRequire() && !("require" in globalThis);

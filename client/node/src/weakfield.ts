@@ -31,3 +31,11 @@ export function makeWeakField<Key extends object, Value>(): WeakField<Key, Value
     }
   };
 }
+
+/** Like `makeWeakField`, but all copies of the package in a process share the first copy's field of this name. */
+export function shareWeakField<Key extends object, Value>(name: string): WeakField<Key, Value> {
+  const symbol = Symbol.for(`stint.${name}`);
+  const own = makeWeakField<Key, Value>();
+  if (!(symbol in globalThis)) Reflect.defineProperty(globalThis, symbol, { value: own });
+  return (Reflect.get(globalThis, symbol) ?? own) as WeakField<Key, Value>;
+}

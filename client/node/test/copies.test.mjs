@@ -1,12 +1,13 @@
 // Bundlers put several copies of the package into one process, and into runtimes that lack parts of Node.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import http from "node:http";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
 import { compileFunction } from "node:vm";
+import express from "express";
 import * as stint from "stint";
-import { rateLimit } from "stint/express";
-import { startServer } from "./helpers.mjs";
+import { serveHttp, startServer } from "./helpers.mjs";
 
 const server = await startServer();
 after(() => server.stop());
@@ -44,9 +45,18 @@ test("a subclass of the application matches only its own errors, and a name is n
   assert.deepEqual(values.filter((value) => value instanceof Denied), values.slice(0, 3));
 });
 
-test("middleware rejects the limiter of another copy, whose layers it could not see", () => {
-  const { Limiter } = loadCopy()("index.js");
-  assert.throws(() => rateLimit({ limiter: new Limiter(server.url), policy: "api" }), /same copy/);
+test("middleware of several copies takes the limiter of another, and charges a request once", async (t) => {
+  await server.send("POLICY SET jobs concurrency 1 1m");
+  const copies = [loadCopy(), loadCopy()];
+  const limiter = new (loadCopy()("index.js").Limiter)(server.url, { requestIds: false });
+  t.after(() => limiter.close());
+  const options = { limiter, policy: "jobs" };
+
+  const app = express().use(copies.map((load) => load("express.js").rateLimit(options)), (_, res) => res.end());
+  assert.equal((await fetch(await serveHttp(t, http.createServer(app)))).status, 200);
+
+  const wrap = (handler, load) => load("fetch.js").rateLimit({ ...options, address: () => "192.0.2.1" }, handler);
+  assert.equal((await copies.reduce(wrap, () => new Response())(new Request("http://localhost"))).status, 200);
 });
 
 test("middleware knows the key functions of another copy", () => {
@@ -69,7 +79,7 @@ test("a stream is billed without the parts of Node that workerd lacks", async ()
 
 test("each entry point loads in an ESM bundle, and leaves no global behind", () => {
   const require = createRequire(import.meta.resolve("stint"));
-  for (const entry of ["index.js", "express.js", "fastify.js"]) {
+  for (const entry of ["index.js", "express.js", "fastify.js", "fetch.js", "hono.js"]) {
     const load = loadCopy({}, (name) => (name.startsWith("ioredis") ? require(name) : globalThis.require(name)));
     assert.equal(typeof load(entry).header, "function");
     assert.equal("require" in globalThis, false);

@@ -92,6 +92,13 @@ export async function listen(t, onSocket, port = 0) {
   return { port: server.address().port, url: `127.0.0.1:${server.address().port}`, sockets, hangUp, stop };
 }
 
+/** Serves HTTP on loopback until the test ends, and returns the URL. */
+export async function serveHttp(t, httpServer) {
+  await once(httpServer.listen(0, "127.0.0.1"), "listening");
+  t.after(() => httpServer.close().closeAllConnections());
+  return `http://127.0.0.1:${httpServer.address().port}`;
+}
+
 /**
  * Forwards to a server, and collects the commands in `sent`. After `loseReply(word)`, the next command with that word is applied, and the
  * connection closes before its reply.

@@ -10,7 +10,7 @@ import express from "express";
 import Fastify from "fastify";
 import { rateLimit as expressLimit } from "stint/express";
 import { rateLimit as fastifyLimit, rateLimitHook } from "stint/fastify";
-import { captureLog, listen, newLimiter, startServer, turn, until } from "./helpers.mjs";
+import { captureLog, listen, newLimiter, serveHttp, startServer, turn, until } from "./helpers.mjs";
 
 const server = await startServer();
 after(() => server.stop());
@@ -38,8 +38,7 @@ const frameworks = {
 };
 
 async function serve(t, httpServer) {
-  await once(httpServer.listen(0, "127.0.0.1"), "listening");
-  t.after(() => httpServer.close().closeAllConnections());
+  await serveHttp(t, httpServer);
   const { port } = httpServer.address();
   const open = (headers) => http.get({ host: "127.0.0.1", port, headers, agent: false });
   const get = async (headers) => {
@@ -138,9 +137,22 @@ for (const [name, build] of Object.entries(frameworks)) {
       assert.equal((await (await start(t, { policy: "nope", onError })).get()).status, 200);
       assert.match(log.pop(), /onError has failed.*oops/);
     }
-    for (const key of [() => assert.fail("oops"), () => Promise.reject(), () => Promise.reject("route"), () => ({})]) {
+    for (const key of [() => assert.fail("oops"), () => Promise.reject(), () => Promise.reject("route"), () => ({}), () => ["victim", "random"]]) {
       assert.equal((await (await start(t, { policy: "api", key })).get()).status, 500);
     }
+  });
+
+  test(`${name} sends the default 429 if denialBody fails, and does not call it for a 503`, async (t) => {
+    const log = captureLog(t);
+    await server.send("LIMIT api 127.0.0.1 2");
+    for (const denialBody of [() => assert.fail("oops"), async () => "text", () => ({ body: {}, contentType: "text/html" }), () => ({ body: "", contentType: "a\r\nb: c" })]) {
+      const { status, body } = await (await start(t, { policy: "api", denialBody })).get();
+      assert.deepEqual([status, JSON.parse(body).status], [429, 429]);
+      assert.match(log.pop(), /denialBody has failed/);
+    }
+    const denialBody = t.mock.fn();
+    assert.equal((await (await start(t, { policy: "nope", fail: "closed", denialBody })).get()).status, 503);
+    assert.equal(denialBody.mock.callCount(), 0);
   });
 
   for (const requestIds of [true, false]) {

@@ -4,15 +4,23 @@ import { createHash } from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
 import { MAX_KEY } from "../errors.js";
 import { counterName } from "../names.js";
-import { makeWeakField } from "../weakfield.js";
-import { addressKey, isNetwork, parseAddress } from "../address.js";
+import { shareWeakField } from "../weakfield.js";
+import { addressKey, isNetwork, keyForParsedAddress, parseAddress } from "../address.js";
+import { checkType } from "./options.js";
 
 /** A request of Node, Express or Fastify. */
-export interface HasHeaders {
+interface NodeRequest {
   headers: IncomingHttpHeaders;
   rawHeaders?: string[];
   raw?: { rawHeaders?: string[] };
 }
+
+interface FetchRequest {
+  headers: { get(name: string): string | null };
+}
+
+/** A request, or Hono's context. */
+export type HasHeaders = NodeRequest | FetchRequest | { req: { raw: FetchRequest } };
 
 type HeaderKey = (request: HasHeaders) => string | undefined;
 
@@ -26,12 +34,8 @@ const SCHEMES = new Map(["Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPo
 /** The max UTF-8 bytes per UTF-16 code unit. */
 const MAX_BYTES_PER_CHAR = 3;
 
-// A key function and the middleware may come from different copies of the package, so all copies share the first copy's field.
-const HEADER_ADDRESSES = Symbol.for("stint.headerAddresses");
-const ownField = makeWeakField<object, string[]>();
-if (!(HEADER_ADDRESSES in globalThis)) Reflect.defineProperty(globalThis, HEADER_ADDRESSES, { value: ownField });
 /** The address keys that `header` produced for a request. They are intended, and so cause no warning. */
-const headerAddresses = (Reflect.get(globalThis, HEADER_ADDRESSES) ?? ownField) as typeof ownField;
+const headerAddresses = shareWeakField<object, string[]>("headerAddresses");
 
 /**
  * Returns a key function that takes the value of a header, such as X-User. A request is keyed by the client's address if the
@@ -63,7 +67,7 @@ export function plainHeader(name: string): HeaderKey {
       return key;
     }
     const slash = value.indexOf("/");
-    if (value === "" || isNetwork(slash < 0 ? value : value.slice(0, slash))) return undefined;
+    if (value === "" || isNetwork(slash < 0 ? value : value.slice(0, slash)) || parseAddressKey(value)) return undefined;
     return canonicalizeScheme(lower, value);
   };
 }
@@ -131,22 +135,48 @@ export function isHeaderAddress(request: object, key: string): boolean {
   return headerAddresses.get(request)?.includes(key) ?? false;
 }
 
+/**
+ * Returns the key for a result of the application's function, or "" for none. An address is counted as addresses are, or each
+ * address of an IPv6 network would have a counter.
+ */
+export function toValidKey(policy: string, value: unknown): string {
+  if (value === undefined || value === null) return "";
+  // A caller can send an array in JSON or a query, and would get a new counter for each element that it adds.
+  if (Array.isArray(value)) throw new TypeError("key's result is an array: validate the request before the limiter, so that it is one string or number");
+  checkType("key's result", value, "string", "number", "bigint");
+  const key = (value as string | number | bigint).toString();
+  const address = parseAddressKey(key);
+  return address === undefined ? shortenKey(policy, key) : keyForParsedAddress(address);
+}
+
+/** Like `parseAddress`, but cheap for most keys, which do not begin like an address. */
+function parseAddressKey(key: string): string | undefined {
+  return /^\[?[\da-fA-F]{0,4}[.:]/.test(key) ? parseAddress(key) : undefined;
+}
+
 /** Hashes a key that is too long for the server. */
-export function shortenKey(policy: string, key: string): string {
+function shortenKey(policy: string, key: string): string {
   if ((policy.length + key.length) * MAX_BYTES_PER_CHAR < MAX_KEY) return key;
   return Buffer.byteLength(counterName(policy, key)) > MAX_KEY ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
 }
 
 /**
  * Returns the first value of a header. Node joins repeated headers, which would let a caller get many keys for one credential.
+ * A Request has only the joined value, which is also what the application authenticates.
  */
 function readFirstHeader(request: HasHeaders, name: string): string {
+  if (!("headers" in request)) return readFirstHeader(request.req.raw, name);
+  if (isFetchRequest(request)) return request.headers.get(name) ?? "";
   const value = request.headers[name];
   if (typeof value !== "string") return String((Array.isArray(value) ? value[0] : value) ?? "");
   if (!value.includes(", ")) return value;
   const raw = request.raw?.rawHeaders ?? request.rawHeaders ?? [];
   const lines = raw.filter((_, i) => i % 2 === 1 && raw[i - 1]!.toLowerCase() === name);
   return lines.join(", ") === value ? lines[0]! : value; // keep a value that other middleware has set
+}
+
+function isFetchRequest(request: NodeRequest | FetchRequest): request is FetchRequest {
+  return typeof request.headers.get === "function";
 }
 
 /** Trims a header value and decodes it as UTF-8 if it is valid. Node reads headers as Latin-1, but keys are sent as UTF-8. */

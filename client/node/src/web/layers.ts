@@ -1,9 +1,6 @@
 // Tracks a request's charges across middleware layers, so that a counter checked by several layers is charged once.
-import type { IncomingMessage, ServerResponse } from "node:http";
 import { stripTier } from "../names.js";
 import type { Limit, Limits, Result } from "../result.js";
-import { makeWeakField } from "../weakfield.js";
-import type { Reply, Target } from "./response.js";
 
 /** One limit's item in the RateLimit fields of a check. */
 export interface HeaderItem {
@@ -18,41 +15,34 @@ export interface LayerCharge {
   /** The check's limits. Each `cost` is the total that all layers have charged to that counter so far. */
   totals: Limits;
   headers: Result["headers"];
-  /** Fastify's reply, if this layer or an earlier one has set its headers there. */
-  reply: Reply | undefined;
-  incoming: IncomingMessage;
   /** The request has since been dispatched again as a subrequest, which is charged separately. */
   isStale: boolean;
   earlier: LayerCharge | undefined;
 }
 
-const layers = makeWeakField<ServerResponse, LayerCharge>();
-
-/** Returns a request's most recent charge. A subrequest with its own IncomingMessage or ServerResponse does not inherit it. */
-export function findLatestLayer({ incoming, response }: Target): LayerCharge | undefined {
-  const layer = layers.get(response);
-  return layer?.incoming === incoming ? layer : undefined;
+/** What the layers of one request share. */
+export interface Dispatch {
+  /** The most recent charge. */
+  latest: LayerCharge | undefined;
 }
 
 /** Returns the most recent charge that one limiter has made since the request was last dispatched. */
-export function findOwnLayer(target: Target, owner: object): LayerCharge | undefined {
-  let layer = findLatestLayer(target);
+export function findOwnLayer(dispatch: Dispatch, owner: object): LayerCharge | undefined {
+  let layer = dispatch.latest;
   while (layer && layer.owner !== owner) layer = layer.earlier;
   return layer?.isStale ? undefined : layer;
 }
 
-export function recordLayer(target: Target, owner: object, totals: Limits, headers: Result["headers"]): void {
-  const { incoming, response, reply } = target;
-  const earlier = findLatestLayer(target);
-  layers.set(response, { owner, totals, headers, reply: reply ?? earlier?.reply, incoming, isStale: false, earlier });
+export function recordLayer(dispatch: Dispatch, owner: object, totals: Limits, headers: Result["headers"]): void {
+  dispatch.latest = { owner, totals, headers, isStale: false, earlier: dispatch.latest };
 }
 
 /**
  * Marks the charges as stale, so that a subrequest that reuses the request and response objects is charged again. The records are
  * kept so that the subrequest can replace their RateLimit items.
  */
-export function forgetCharges(response: ServerResponse): void {
-  for (let layer = layers.get(response); layer && !layer.isStale; layer = layer.earlier) layer.isStale = true;
+export function forgetCharges(dispatch: Dispatch): void {
+  for (let layer = dispatch.latest; layer && !layer.isStale; layer = layer.earlier) layer.isStale = true;
 }
 
 /**

@@ -6,12 +6,15 @@ import { counterName } from "../names.js";
 import type { Limit, LimitResult, Limits } from "../result.js";
 import { makeWeakField } from "../weakfield.js";
 import type { Admitter } from "./admission.js";
-import { deductRefund, findOwnLayer, type LayerCharge } from "./layers.js";
-import type { Target } from "./response.js";
-import { watchStatus } from "./status.js";
+import type { StatusSource } from "./exchange.js";
+import { deductRefund, type Dispatch, findOwnLayer, type LayerCharge } from "./layers.js";
 
-/** A layer's option `refund`. It never rejects. */
-type RefundRule = (status: number) => Promise<boolean>;
+/** A layer's option `refund`. */
+interface RefundRule {
+  source: StatusSource;
+  /** It never rejects. */
+  refunds(status: number): Promise<boolean>;
+}
 
 /** One layer's part in a request. */
 export interface LayerCheck {
@@ -40,8 +43,8 @@ interface WithdrawnCharge extends Charge {
 const plans = makeWeakField<LayerCharge, RefundPlan>();
 
 /** Returns the plan that an earlier layer of this limiter has begun. */
-export function findRefundPlan(target: Target, owner: Admitter): RefundPlan | undefined {
-  const layer = findOwnLayer(target, owner);
+export function findRefundPlan(dispatch: Dispatch, owner: Admitter): RefundPlan | undefined {
+  const layer = findOwnLayer(dispatch, owner);
   return layer && plans.get(layer);
 }
 
@@ -53,7 +56,7 @@ export function findRefundPlan(target: Target, owner: Admitter): RefundPlan | un
  * back units that have refilled.
  */
 export class RefundPlan {
-  readonly #target: Target;
+  readonly #dispatch: Dispatch;
   readonly #owner: Admitter;
   /** For each counter, the highest cost among the layers that do not refund. */
   readonly #keptCosts = new Map<string, number>();
@@ -62,8 +65,8 @@ export class RefundPlan {
   #undecided = 0;
   #latest?: LayerCharge;
 
-  constructor(target: Target, owner: Admitter) {
-    this.#target = target;
+  constructor(dispatch: Dispatch, owner: Admitter) {
+    this.#dispatch = dispatch;
     this.#owner = owner;
   }
 
@@ -73,7 +76,7 @@ export class RefundPlan {
     this.#undecided++;
     return (allowed) => {
       if (!allowed) return this.#endLayer();
-      this.#latest = findOwnLayer(this.#target, this.#owner)!;
+      this.#latest = findOwnLayer(this.#dispatch, this.#owner)!;
       plans.set(this.#latest, this);
       this.#chooseByStatus(check, allowed, startedAt);
     };
@@ -85,12 +88,12 @@ export class RefundPlan {
       return this.#endLayer();
     }
     const applyRule = async (status: number) => {
-      const refunds = await rule(status);
+      const refunds = await rule.refunds(status);
       if (refunds) this.#withdrawn.push(...listCharges(limits, due, rows).map((charge) => ({ ...charge, startedAt, onGiveUp })));
       else this.#keepCosts(limits);
       this.#endLayer();
     };
-    watchStatus(this.#target).onStatus((status) => this.#owner.refunds.trackWork(applyRule(status)));
+    rule.source.onStatus((status) => this.#owner.refunds.trackWork(applyRule(status)));
   }
 
   #keepCosts(limits: Limits): void {

@@ -1,8 +1,8 @@
 // Finds the status by which the option `refund` judges a response.
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { makeWeakField } from "../weakfield.js";
+import type { StatusSource } from "./exchange.js";
 import { intercept } from "./intercept.js";
-import type { Target } from "./response.js";
 
 /** Only a request of HTTP/2 has a stream. */
 type Incoming = IncomingMessage & { upgrade?: boolean; stream?: { closed?: boolean } };
@@ -10,14 +10,14 @@ type Incoming = IncomingMessage & { upgrade?: boolean; stream?: { closed?: boole
 const watchers = makeWeakField<ServerResponse, StatusWatcher>();
 
 /** Starts to watch a response, unless another layer already does. */
-export function watchStatus({ incoming, response }: Target): StatusWatcher {
+export function watchStatus(incoming: IncomingMessage, response: ServerResponse): StatusSource {
   const watcher = watchers.get(response) ?? new StatusWatcher(incoming, response);
   watchers.set(response, watcher);
   return watcher;
 }
 
 /** Reports the status that the application sends, even to a caller who has hung up. A WebSocket handshake has none. */
-export class StatusWatcher {
+class StatusWatcher implements StatusSource {
   #status?: number;
   readonly #listeners: ((status: number) => void)[] = [];
 
@@ -47,7 +47,6 @@ export class StatusWatcher {
     });
   }
 
-  /** Calls back once, as soon as the status is known. */
   onStatus(listener: (status: number) => void): void {
     if (this.#status === undefined) this.#listeners.push(listener);
     else listener(this.#status);

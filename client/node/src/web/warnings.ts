@@ -1,23 +1,13 @@
-import type { IncomingMessage } from "node:http";
 import { Log } from "../log.js";
 import { isInternal, parseAddress } from "../address.js";
-
-/** Framework-specific advice for the setup warnings. The texts have no final period. */
-export interface SetupHints {
-  /** How to trust a proxy that connects over a Unix socket. */
-  socket: string;
-  /** How to trust a proxy that has an IP address. */
-  proxy: string;
-  /** How to put a CORS layer before the limiter. */
-  cors: string;
-}
+import type { Exchange, SetupHints } from "./exchange.js";
 
 type AddressFault = "no address" | "proxy's address" | "chosen address";
 type Kind = AddressFault | "address key" | "preflight";
 
 /** Reports whether a request has the shape of a browser's CORS preflight. */
-export function isPreflight({ method, headers }: IncomingMessage): boolean {
-  return method === "OPTIONS" && headers.origin !== undefined && headers["access-control-request-method"] !== undefined;
+export function isPreflight(exchange: Exchange): boolean {
+  return exchange.method === "OPTIONS" && exchange.readHeader("origin") !== undefined && exchange.readHeader("access-control-request-method") !== undefined;
 }
 
 /** Logs each kind of misconfiguration once, without quoting keys or other text from the caller. */
@@ -30,10 +20,12 @@ export class Warnings {
   }
 
   /** Returns a suspected problem with the client's address, unless that problem has already been logged. */
-  findAddressFault(incoming: IncomingMessage, address: string | undefined, trustsEveryProxy: boolean): AddressFault | undefined {
-    if (trustsEveryProxy && !this.hasLogged("chosen address")) return "chosen address";
+  findAddressFault(exchange: Exchange, address: string | undefined): AddressFault | undefined {
+    if (exchange.trustsEveryProxy && !this.hasLogged("chosen address")) return "chosen address";
     if (address === undefined) return this.hasLogged("no address") ? undefined : "no address";
-    const { "x-forwarded-for": forwardedFor, forwarded, "x-real-ip": realIp } = incoming.headers;
+    const forwardedFor = exchange.readHeader("x-forwarded-for");
+    const forwarded = exchange.readHeader("forwarded");
+    const realIp = exchange.readHeader("x-real-ip");
     if (forwardedFor === undefined && forwarded === undefined && realIp === undefined) return undefined;
     const hops = forwardedFor === address ? [address] : parseList(forwardedFor);
     const at = hops.lastIndexOf(address);
@@ -44,12 +36,12 @@ export class Warnings {
     }
     if (this.hasLogged("chosen address") || at < 0) return undefined;
     const passedPublicHop = hops.slice(at + 1).some(isPublic);
-    return passedPublicHop && parseAddress(incoming.socket.remoteAddress) !== address ? "chosen address" : undefined;
+    return passedPublicHop && parseAddress(exchange.peer) !== address ? "chosen address" : undefined;
   }
 
   warnOfAddress(fault: AddressFault, address: string | undefined, hints: SetupHints): void {
     const messages = {
-      "no address": `a request has no client address, so all such callers share the key 0.0.0.0, and no block of an address applies. For a proxy at a Unix socket, ${hints.socket}. Otherwise check what your proxy puts in X-Forwarded-For`,
+      "no address": `a request has no client address, so all such callers share the key 0.0.0.0, and no block of an address applies. ${hints.noAddress}. Otherwise check what your proxy puts in X-Forwarded-For`,
       "proxy's address": `the client address ${address} looks like a proxy's, so all callers behind it share its limits and blocks. To count each of them, ${hints.proxy}`,
       "chosen address": `the client address may be chosen by the caller, if the app trusts a hop in X-Forwarded-For that is not your proxy. The caller could then escape a limit or use up another's. Ignore this if the addresses after the client's are those of your own proxies or CDN. Otherwise ${hints.proxy}`,
     };
@@ -75,8 +67,8 @@ function isPublic(hop: string | undefined): boolean {
   return hop !== undefined && !isInternal(hop);
 }
 
-function parseList(value: string | string[] | undefined): (string | undefined)[] {
-  return value === undefined ? [] : String(value).split(",").map(parseAddress);
+function parseList(value: string | undefined): (string | undefined)[] {
+  return value === undefined ? [] : value.split(",").map(parseAddress);
 }
 
 /** Reads the parameters `for` of RFC 7239. */
