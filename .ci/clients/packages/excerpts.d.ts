@@ -13,6 +13,7 @@ declare global {
   const Unavailable: typeof stint.Unavailable;
   const header: typeof stint.header;
   const rateLimit: typeof import("stint/express").rateLimit;
+  const NestFactory: typeof import("@nestjs/core").NestFactory;
 
   const app: import("express").Express;
   const fastifyApp: fastify.FastifyInstance<http.Server, http.IncomingMessage, http.ServerResponse, fastify.FastifyBaseLogger, Schemas>;

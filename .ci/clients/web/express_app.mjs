@@ -3,7 +3,7 @@ import { pipeline } from "node:stream/promises";
 import cors from "cors";
 import express from "express";
 import { rateLimit } from "stint/express";
-import { meter, options, responseTo, serve, work } from "./common.mjs";
+import { closeSignal, meter, options, responseTo, serve, work } from "./common.mjs";
 
 await serve((spec, limiter) => {
   const app = express();
@@ -20,13 +20,14 @@ await serve((spec, limiter) => {
   routes.get("/", handle);
   routes.all("/any", handle);
   routes.get("/stream", async (req, res) => {
-    const chunks = await meter(spec, limiter, req.query, res);
+    const chunks = await meter(spec, limiter, req.query, closeSignal(res));
     if (req.query.unread === "fail") throw new Error("the handler has failed");
     if (req.query.unread) return chunks.return().then(() => res.end());
     await pipeline(req.query.plain ? Readable.from(chunks) : chunks, res);
   });
   routes.get("/settle", async (req, res) => res.json(await limiter.settle("tokens", "acme", req.query.id, Number(req.query.cost))));
   app.use(routes);
+  // eslint-disable-next-line @typescript-eslint/no-unused-vars -- Express knows an error handler by its four parameters
   app.use((error, req, res, next) => {
     if (res.headersSent || res.destroyed) return res.destroy();
     const { status, headers, body } = responseTo(error);

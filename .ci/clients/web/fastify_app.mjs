@@ -2,7 +2,7 @@ import { Readable } from "node:stream";
 import cors from "@fastify/cors";
 import Fastify from "fastify";
 import { rateLimit, rateLimitHook } from "stint/fastify";
-import { meter, options, responseTo, serve, work } from "./common.mjs";
+import { closeSignal, meter, options, responseTo, serve, work } from "./common.mjs";
 
 await serve(async (spec, limiter) => {
   const oneProxy = spec.unix ? (address, hop) => hop === 0 : "127.0.0.1";
@@ -24,7 +24,7 @@ await serve(async (spec, limiter) => {
   app.get("/", { preHandler }, handle);
   app.all("/any", { preHandler }, handle);
   app.get("/stream", { preHandler }, async (request, reply) => {
-    const chunks = await meter(spec, limiter, request.query, reply.raw);
+    const chunks = await meter(spec, limiter, request.query, closeSignal(reply.raw));
     if (request.query.unread === "fail") throw new Error("the handler has failed");
     return request.query.unread ? chunks.return().then(() => "") : Readable.from(chunks);
   });

@@ -25,7 +25,8 @@ MYPY_EXCERPT_ERRORS = "name-defined", "used-before-def", "has-type", "top-level-
 MYPY_CONFIG = "[mypy]\n[mypy-celery.*,corsheaders.*,django.*,flask_cors.*,main]\nignore_missing_imports = True\n"
 TSC_FLAGS = "--noEmit --allowJs --checkJs --strict --noImplicitAny false --skipLibCheck --module nodenext --target es2025 --lib es2025,dom --types node"
 METER_FLAGS = "--noEmit --declaration --strict --module nodenext --target es2025 --types node"
-TSC_EXCERPT_ERRORS = r"error TS(1108|2304|2552|18004):"  # a return outside a function, and three forms of an undefined name
+ADAPTER_FLAGS = f"{METER_FLAGS} --skipLibCheck --experimentalDecorators"
+TSC_EXCERPT_ERRORS = r"error TS(1108|2304|2552|2868|18004):"  # a return outside a function, and four forms of an undefined name
 
 
 def find_programs(language: str) -> Iterator[tuple[str, Block]]:
@@ -78,6 +79,7 @@ def check_node(workspace: Workspace, scene: Scene) -> str:
     errors = [line for line in done.stdout.splitlines() if not re.search(TSC_EXCERPT_ERRORS, line)]
     if errors or done.returncode < 0:
         raise Failure("\n".join([f"tsc ends with exit code {done.returncode}:", *errors]))
+    run(scene.directory, tsc, *ADAPTER_FLAGS.split(), scene.copy(PROGRAMS / "adapter_types.mts"))
     for libraries in "es2025,dom", "esnext,dom":
         run(scene.directory, tsc, *METER_FLAGS.split(), "--lib", libraries, scene.copy(PROGRAMS / "meter_types.mts"))
     return f"{len(files)} programs"

@@ -51,3 +51,5 @@ class Workspace:
         (self.archive,) = self.node.glob("*.tgz")
         run(self.node, "npm", "install", "--prefix", ".", *NPM_FLAGS, self.archive, FLEXIBLE)
         (self.node_dev / "node_modules").symlink_to(self.node_sources / "node_modules")
+        # stint/nest imports this optional peer, which an application has beside the package.
+        (self.node / "node_modules/@nestjs").symlink_to(self.node_sources / "node_modules/@nestjs")

@@ -255,6 +255,25 @@ def check_route(app: Application, *commands: list[str]) -> str:
     return f"billed {', '.join(bills)}"
 
 
+def check_wrapped_route(app: Application, command: list[str]) -> None:
+    """The host starts in an outage."""
+    host = app.start_host(command)
+
+    def get(forwarded: str) -> tuple[int, str | None]:
+        with contextlib.closing(HTTPConnection("127.0.0.1", app.port, timeout=DEADLINE)) as caller:
+            caller.request("GET", "/api/hello", headers={"X-Forwarded-For": forwarded})
+            response = caller.getresponse()
+            return response.status, response.headers["RateLimit"]
+
+    expect("a wrapped route in an outage", get("203.0.113.1"), (200, None))
+    app.start_stint()
+    wait_until("the host to reach stint", lambda: get("203.0.113.1")[1])
+    statuses = [get(f"198.51.100.{i}, 203.0.113.7")[0] for i in range(61)]
+    expect("the statuses of a wrapped route", statuses, 60 * [200] + [429])
+    host.kill()
+    app.stint.stop()
+
+
 def check_next(workspace: Workspace, scene: Scene) -> str:
     run(scene.directory, "npm", "install", "--prefix", ".", *NPM_FLAGS, workspace.archive, *AI_SDK, *NEXT)
     app = Application(scene)
@@ -263,7 +282,9 @@ def check_next(workspace: Workspace, scene: Scene) -> str:
     # The build adds the other options, with the DOM's types, and runs tsc. stint is not running yet.
     app.write_file("tsconfig.json", json.dumps({"compilerOptions": {"strict": True}}))
     run(scene.directory, *app.env, "node_modules/.bin/next", "build")
-    return check_route(app, ["next", "start", "--hostname", "127.0.0.1"], ["node", ".next/standalone/server.js"])
+    start = ["next", "start", "--hostname", "127.0.0.1"]
+    check_wrapped_route(app, start)
+    return check_route(app, start, ["node", ".next/standalone/server.js"])
 
 
 def check_hono(workspace: Workspace, scene: Scene) -> str:

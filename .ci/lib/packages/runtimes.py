@@ -1,9 +1,10 @@
-"""Bundles the Node.js package with esbuild, and runs it in Node.js and in Cloudflare's workerd."""
+"""Bundles the Node.js package with esbuild, and runs it in Node.js and in Cloudflare's workerd. Runs its test server in Bun."""
 
 import urllib.request
+from pathlib import Path
 
 from lib.ports import free_port
-from lib.script import DEADLINE, Failure, attempts, run
+from lib.script import DEADLINE, STINT, Failure, attempts, run
 
 from . import readme
 from .install import NPM_FLAGS, Workspace
@@ -11,6 +12,7 @@ from .pages import read_blocks
 from .scene import PROGRAMS, Scene
 
 ESBUILD = "esbuild@0.28.2"
+BUN = "bun@1.5.0"
 WORKERD = "workerd@1.20270101.1"
 # Stands in for Wrangler, whose bundler lets CommonJS packages require Node's own modules.
 BANNER = 'import { createRequire } from "node:module"; const require = createRequire("/");'
@@ -27,6 +29,15 @@ def check_esbuild(workspace: Workspace, scene: Scene) -> None:
     run(scene.directory, "npm", "install", "--prefix", ".", *NPM_FLAGS, workspace.archive, ESBUILD)
     bundle_program(scene, program)
     readme.compare(scene, "node", "main.mjs", (scene.directory / "bundle.mjs").read_text(), rest)
+
+
+def install_bun(scene: Scene) -> Path:
+    run(scene.directory, "npm", "install", "--prefix", "bun", *NPM_FLAGS, BUN)
+    return scene.directory / "bun/node_modules/.bin/bun"
+
+
+def check_bun(workspace: Workspace, scene: Scene) -> None:
+    run(scene.directory, "env", f"PATH={STINT.parent}", install_bun(scene), "test", scene.copy(PROGRAMS / "bun.test.mjs"))
 
 
 def check_workerd(workspace: Workspace, scene: Scene) -> None:

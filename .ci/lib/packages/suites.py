@@ -25,8 +25,8 @@ def mypy(workspace: Workspace, scene: Scene) -> None:
 
 
 def eslint(workspace: Workspace, scene: Scene) -> None:
-    names = "pressure.mjs", "stop_model.mjs", "worker.mjs", "excerpts.d.ts", "hono.ts", "proxy.ts", "meter_types.mts"
-    for program in [*(ROOT / "bench").rglob("*.mjs"), *(PROGRAMS / name for name in names)]:
+    names = "bun.test.mjs", "pressure.mjs", "stop_model.mjs", "worker.mjs", "excerpts.d.ts", "hono.ts", "proxy.ts", "adapter_types.mts", "meter_types.mts"
+    for program in [*(ROOT / "bench").rglob("*.mjs"), *(ROOT / ".ci/clients/web").glob("*.mjs"), *(PROGRAMS / name for name in names)]:
         shutil.copy(program, workspace.node_sources)
     run(workspace.node_sources, "npm", "run", "lint")
 

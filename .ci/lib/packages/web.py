@@ -199,7 +199,7 @@ class Play(contextlib.ExitStack):
                 self.play_backend(word, *self.started)
             if step.want and not step.send:
                 responses = [self.started[0].response()]
-        check_responses(step, responses)
+        check_responses(step, responses, self.app.target.charset)
         if step.charged is not None:
             wait_for(self.server.charges, step.charged, "the server has charged")
         if step.ran not in (None, self.ran):
@@ -216,13 +216,13 @@ def send_empty_chunk(handler: socket.socket) -> str:
     return "open"
 
 
-def check_responses(step: Step, responses: list[Response]) -> None:
+def check_responses(step: Step, responses: list[Response], charset: str) -> None:
     statuses = [str(response.status) for response in responses]
     if len(statuses) != len(expand(step.want)) or not all(map(re.fullmatch, expand(step.want), statuses)):
         raise Failure(f"the statuses are {' '.join(statuses)}, want {step.want}")
     for response in responses:
         for name, want in step.has.items():
-            value = ", ".join(response.headers.get_all(name, []))
+            value = ", ".join(response.headers.get_all(name, [])).replace(f"problem+json{charset}", "problem+json")
             if isinstance(want, bool):
                 matches = bool(value) == want
             elif name == "Access-Control-Expose-Headers":
@@ -305,6 +305,8 @@ def run_table(target: str, python: Path, stint: Path, scene: Scene, words: Seque
         if not exception["why"] or set(exception["targets"]) - {*TARGETS, ROUTES}:
             raise Failure(f"unless.{name} needs a reason, and targets among {', '.join(TARGETS)} and {ROUTES}")
     cases = [Case(**case) for case in table["case"] if not words or any(word in case["name"] for word in words)]
+    if topics := TARGETS[target].topics:
+        cases = [case for case in cases if any(topic in case.name for topic in topics)]
     if not cases:
         raise Failure(f"no case of {TABLE.name} has {' or '.join(words)} in its name")
     app, server, relay_port = App(target, python, scene), start_server(scene, stint), free_port()

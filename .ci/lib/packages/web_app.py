@@ -15,6 +15,8 @@ from lib.dialog import Dialog
 from lib.ports import free_port
 from lib.script import ROOT, Command, Failure, run
 
+from . import go_frameworks
+from .runtimes import install_bun
 from .scene import Scene
 
 APPS = ROOT / ".ci/clients/web"
@@ -28,6 +30,8 @@ class Target(NamedTuple):
     warning: str  # how a warning of the package begins in the app's log
     routes: bool = False  # the layers are the decorators or dependencies of each route, instead of middleware
     mount: str = ""  # the path at which the routes are mounted, under a root path; the first of several layers is middleware
+    charset: str = ""  # what the framework adds to the content type of problem details
+    topics: tuple[str, ...] = ()  # if given, only the cases that have one of these words in their names apply
 
 
 TARGETS = {
@@ -37,10 +41,17 @@ TARGETS = {
     "Express": Target("node", "express_app.mjs", "stint: "),
     "Fastify": Target("node", "fastify_app.mjs", "stint: "),
     "net/http": Target("go", "nethttp", "WARN "),
+    "Hono": Target("node", "hono_app.mjs", "stint: "),
+    "NestJS": Target("node", "nest_app.mjs", "stint: ", charset="; charset=utf-8"),
+    "NestJS-Fastify": Target("node", "nest_app.mjs", "stint: ", charset="; charset=utf-8"),
+    "fetch": Target("node", "fetch_app.mjs", "stint: "),
+    "Bun": Target("bun", "fetch_app.mjs", "stint: "),
     "Django-ASGI": Target("python", "django_app.py", "WARNING stint "),
     "WSGI": Target("gunicorn", "flask_app", "WARNING stint "),  # stint.wsgi around Flask
+    "Echo": Target("go-recipe", "echo", "WARN ", topics=("refund", "lease")),
+    "Gin": Target("go-recipe", "gin", "WARN ", topics=("refund", "lease")),
 }
-FRAMEWORKS = list(TARGETS)[:6]
+FRAMEWORKS = list(TARGETS)[:8]
 ROUTES = "routes"  # in the table, all targets whose limits are on their routes
 WITH_ROUTE_LIMITS = "FastAPI", "Flask", "Django", "Django-ASGI"
 TARGETS |= {f"{name}-routes": TARGETS[name]._replace(routes=True) for name in WITH_ROUTE_LIMITS}
@@ -57,11 +68,13 @@ def prepare(target: Target, python: Path, scene: Scene, port: int) -> Command:
     if target.runtime == "go":
         run(ROOT, "go", "build", "-ldflags=-s -w", "-o", scene.directory / target.program, APPS / target.program)
         return [scene.directory / target.program, str(port)]
+    if target.runtime == "go-recipe":
+        return [go_frameworks.build_app(target.program, scene), str(port)]
     if not (scene.directory / "node_modules").exists():
         run(scene.directory, "npm", "install", "--prefix", ".", "--no-audit", "--no-fund", "--prefer-offline", "--ignore-scripts", *NODE_PACKAGES)
     for name in "common.mjs", target.program:
         shutil.copy(APPS / name, scene.directory)
-    return ["node", scene.directory / target.program, str(port)]
+    return [install_bun(scene) if target.runtime == "bun" else "node", scene.directory / target.program, str(port)]
 
 
 class App:
