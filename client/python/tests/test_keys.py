@@ -31,7 +31,9 @@ def key_of(name: str, value: bytes) -> bytes:
         ("X-Api-Key", b"\xff\xa0", b"\xff\xa0"),
         ("X-Api-Key", b"\x1fk", b"\x1fk"),
         ("X-Api-Key", b"ip=[fe80::1%eth0]/x", CLIENT),
-        ("X-Api-Key", b"203.0.113.7:80", b"203.0.113.7:80"),
+        ("X-Api-Key", b"203.0.113.7:80", CLIENT),
+        ("X-Api-Key", b"[2001:db8::1]:80", CLIENT),
+        ("X-Api-Key", b"203.0.113.7:x", b"203.0.113.7:x"),
         ("X-Api-Key", b"basic  k", b"basic  k"),
         ("X-Api-Key", b"BEARER\t k", b"Bearer k"),
         ("Proxy-Authorization", b"bASIC  k", b"Basic k"),
@@ -128,7 +130,7 @@ def test_networks_are_those_of_the_server(server: Server) -> None:
 def test_no_header_value_gets_the_key_of_another_address() -> None:
     for text in random_texts(2000):
         key = key_of("X-Api-Key", text)
-        assert key == CLIENT or not is_network(key), text
+        assert key == CLIENT or not is_network(own_key_of(key)), text
 
 
 def test_a_wrong_header_name_fails_at_the_start() -> None:

@@ -64,7 +64,8 @@ def plain_header(name: str) -> Callable[[Request], str | None]:
         value = field.read_value(request)
         if field.names_address and (key := _canonicalize_address(value)):
             return HeaderKey(key)
-        if not value or is_network(value.partition("/")[0].encode(errors="surrogateescape")):
+        data = value.encode(errors="surrogateescape")
+        if not data or is_network(data.partition(b"/")[0]) or _find_address_key(data):
             return None
         return HeaderKey(field.canonicalize_credentials(value))
 
@@ -151,6 +152,12 @@ def _canonicalize_address(value: str) -> str | None:
     return address.key if address.text else None
 
 
+def _find_address_key(data: bytes) -> bytes | None:
+    """Is like _canonicalize_address, but cheap for a key that is not an address."""
+    key = _canonicalize_address(data.decode("latin-1")) if _ADDRESS_START.match(data) else None
+    return None if key is None else key.encode()
+
+
 def _canonicalize_scheme(scheme: str) -> str:
     usual = _SCHEME_BY_FOLDED.get(scheme.casefold())
     return usual or scheme.encode(errors="surrogateescape").capitalize().decode(errors="surrogateescape")
@@ -172,9 +179,8 @@ def make_key(policy: object, key: object, request: Request, warnings: Warnings) 
     else:  # str(key) could differ for each request: by an object's memory address, or by items that a caller adds
         raise TypeError(f"a key is of type {type(key).__name__}: want str, bytes, int, UUID or None")
     is_from_helper = isinstance(key, HeaderKey)
-    if not is_from_helper and _ADDRESS_START.match(data):
-        address = _canonicalize_address(data.decode("latin-1"))
-        data = data if address is None else address.encode()
+    if not is_from_helper:
+        data = _find_address_key(data) or data
     # The tier is excluded from the length, so that a key is the same under every tier.
     if len(counter_name(str(policy).encode(errors="replace"), data)) > MAX_TEXT:
         return b"sha256:" + hashlib.sha256(data).hexdigest().encode()
