@@ -65,6 +65,7 @@ func (k Key) readCustom(r *http.Request) requestKey {
 
 // parseKeyAsAddress is like caller.ParseAddress, but first filters out ordinary keys, because a failed parse allocates.
 func parseKeyAsAddress(key string) (netip.Addr, bool) {
+	key = strings.TrimSpace(key) // a member of X-Forwarded-For often has a space before it
 	host, _, _ := strings.Cut(key, "%")
 	hasSeparators := strings.Count(host, ".") == 3 || strings.Count(host, ":") >= 2
 	if !hasSeparators || strings.TrimLeft(host, "0123456789abcdefABCDEF.:[]") != "" {

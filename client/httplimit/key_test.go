@@ -122,7 +122,7 @@ func TestAKeyThatIsAnAddressIsCountedAsOne(t *testing.T) {
 	for key, want := range map[string]string{
 		"2001:DB8:1:2:0:0:0:2": "2001:db8:1:2::/64", "[2001:db8:1:2::3]:4711": "2001:db8:1:2::/64", "fe80::4%eth0": "fe80::/64",
 		"::ffff:203.0.113.7": "203.0.113.7", "203.0.113.7:4711": "203.0.113.7", "64:ff9b::203.0.113.7": "203.0.113.7",
-		"203.0.113.7%alice": "203.0.113.7%alice", "host:2001:db8::1": "host:2001:db8::1", "2001:db8::/48": "2001:db8::/48",
+		" 2001:db8::1 ": "2001:db8::/64", "203.0.113.7%alice": "203.0.113.7%alice", "host:2001:db8::1": "host:2001:db8::1", "2001:db8::/48": "2001:db8::/48",
 	} {
 		if got := constant(key).of(r); got != want {
 			t.Errorf("%s counts as %s, want %s", key, got, want)

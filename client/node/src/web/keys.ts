@@ -142,7 +142,7 @@ export function isHeaderAddress(request: object, key: string): boolean {
 export function toValidKey(policy: string, value: unknown): string {
   if (value === undefined || value === null) return "";
   // A caller can send an array in JSON or a query, and would get a new counter for each element that it adds.
-  if (Array.isArray(value)) throw new TypeError("key's result is an array: validate the request before the limiter, so that it is one string or number");
+  if (Array.isArray(value)) throw new TypeError("key's result is an array: want one string or number, so reject such a request before the limiter or in the key function");
   checkType("key's result", value, "string", "number", "bigint");
   const key = (value as string | number | bigint).toString();
   const address = parseAddressKey(key);
@@ -151,7 +151,7 @@ export function toValidKey(policy: string, value: unknown): string {
 
 /** Like `parseAddress`, but cheap for most keys, which do not begin like an address. */
 function parseAddressKey(key: string): string | undefined {
-  return /^\[?[\da-fA-F]{0,4}[.:]/.test(key) ? parseAddress(key) : undefined;
+  return /^\s*\[?[\da-fA-F]{0,4}[.:]/.test(key) ? parseAddress(key) : undefined;
 }
 
 /** Hashes a key that is too long for the server. */

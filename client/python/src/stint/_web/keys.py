@@ -154,6 +154,7 @@ def _canonicalize_address(value: str) -> str | None:
 
 def _find_address_key(data: bytes) -> bytes | None:
     """Is like _canonicalize_address, but cheap for a key that is not an address."""
+    data = data.strip()  # a member of X-Forwarded-For often has a space before it
     key = _canonicalize_address(data.decode("latin-1")) if _ADDRESS_START.match(data) else None
     return None if key is None else key.encode()
 
