@@ -17,7 +17,7 @@ from lib.servers import Stint
 
 from .install import Workspace
 from .scene import Scene
-from .web_app import ROUTES, TARGETS, App
+from .web_app import PROBLEM_TYPE, ROUTES, TARGETS, App
 from .web_wire import (
     PATIENCE,
     Caller,
@@ -199,7 +199,7 @@ class Play(contextlib.ExitStack):
                 self.play_backend(word, *self.started)
             if step.want and not step.send:
                 responses = [self.started[0].response()]
-        check_responses(step, responses, self.app.target.charset)
+        check_responses(step, responses, self.app.target.problem_type)
         if step.charged is not None:
             wait_for(self.server.charges, step.charged, "the server has charged")
         if step.ran not in (None, self.ran):
@@ -216,13 +216,13 @@ def send_empty_chunk(handler: socket.socket) -> str:
     return "open"
 
 
-def check_responses(step: Step, responses: list[Response], charset: str) -> None:
+def check_responses(step: Step, responses: list[Response], problem_type: str) -> None:
     statuses = [str(response.status) for response in responses]
     if len(statuses) != len(expand(step.want)) or not all(map(re.fullmatch, expand(step.want), statuses)):
         raise Failure(f"the statuses are {' '.join(statuses)}, want {step.want}")
     for response in responses:
         for name, want in step.has.items():
-            value = ", ".join(response.headers.get_all(name, [])).replace(f"problem+json{charset}", "problem+json")
+            value = ", ".join(response.headers.get_all(name, [])).replace(problem_type, PROBLEM_TYPE)
             if isinstance(want, bool):
                 matches = bool(value) == want
             elif name == "Access-Control-Expose-Headers":

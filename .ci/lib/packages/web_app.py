@@ -22,6 +22,8 @@ from .scene import Scene
 APPS = ROOT / ".ci/clients/web"
 PYTHON_PACKAGES = ["flask-cors==6.1.0", "django-cors-headers==4.9.0", "websockets==17.4"]
 NODE_PACKAGES = ["cors@2.8.6", "@fastify/cors@11.4.3"]
+PROBLEM_TYPE = "application/problem+json"
+NEST_JSON = "application/json; charset=utf-8"
 
 
 class Target(NamedTuple):
@@ -30,7 +32,7 @@ class Target(NamedTuple):
     warning: str  # how a warning of the package begins in the app's log
     routes: bool = False  # the layers are the decorators or dependencies of each route, instead of middleware
     mount: str = ""  # the path at which the routes are mounted, under a root path; the first of several layers is middleware
-    charset: str = ""  # what the framework adds to the content type of problem details
+    problem_type: str = PROBLEM_TYPE  # the content type that the framework gives to problem details
     topics: tuple[str, ...] = ()  # if given, only the cases that have one of these words in their names apply
 
 
@@ -42,8 +44,8 @@ TARGETS = {
     "Fastify": Target("node", "fastify_app.mjs", "stint: "),
     "net/http": Target("go", "nethttp", "WARN "),
     "Hono": Target("node", "hono_app.mjs", "stint: "),
-    "NestJS": Target("node", "nest_app.mjs", "stint: ", charset="; charset=utf-8"),
-    "NestJS-Fastify": Target("node", "nest_app.mjs", "stint: ", charset="; charset=utf-8"),
+    "NestJS": Target("node", "nest_app.mjs", "stint: ", problem_type=NEST_JSON),
+    "NestJS-Fastify": Target("node", "nest_app.mjs", "stint: ", problem_type=NEST_JSON),
     "fetch": Target("node", "fetch_app.mjs", "stint: "),
     "Bun": Target("bun", "fetch_app.mjs", "stint: "),
     "Django-ASGI": Target("python", "django_app.py", "WARNING stint "),

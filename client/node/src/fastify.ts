@@ -23,7 +23,7 @@ export function rateLimitHook(options: MiddlewareOptions<FastifyRequest>): Hook 
   const layer = makeLayer(options);
   // The hook takes a callback, so that the handler cannot run after a denial, however long the onSend hooks take.
   return (request, reply, done) => {
-    // It cannot also return a promise, because Fastify would then continue twice.
+    // The hook cannot also return a promise, because Fastify would then continue twice.
     if (typeof done !== "function") throw new TypeError("rateLimitHook cannot be awaited: list it among the route's hooks, or pass it done");
     const exchange = makeFastifyExchange(request, reply);
     layer

@@ -19,19 +19,32 @@ export function rateLimit<E extends Env = any>(options: RateLimitOptions<E>): Mi
   return async (c, next) => {
     const dispatch = dispatches.get(c) ?? joinDispatch(c.req.raw, layer);
     dispatches.set(c, dispatch);
-    const response = await new FetchExchange<Context<E>>(c, c.req.raw, dispatch).respond(layer, address(c), {
+    const exchange = new FetchExchange<Context<E>>(c, c.req.raw, dispatch);
+    const response = await exchange.respond(layer, address(c), {
       async handle(fields) {
         // Hono puts these into the responses that it makes, which saves copying them.
         for (const [name, value] of fields) c.header(name, value);
         await next();
-        return c.finalized ? c.res : undefined;
+        // The response is the error handler's. After an outer timeout it has been sent already, so nobody would read its body.
+        if (c.error) exchange.endLeases();
+        return findResponse(c);
       },
       makeResponse: (body, status) => c.newResponse(body, status as StatusCode),
     });
-    if (!response || (c.finalized && response === c.res)) return;
+    const isUnchanged = c.finalized && response === c.res;
+    if (!response || isUnchanged) return;
     c.res = undefined; // or Hono would copy the old response's headers over the new one's
     c.res = response;
   };
+}
+
+/** Returns the handler's response, unless its status says nothing of the request's outcome. */
+function findResponse(c: Pick<Context, "finalized" | "error" | "req" | "res">): Response | undefined {
+  // Hono turns an exception into a 500, even if the caller has caused it by hanging up.
+  const isAborted = c.error !== undefined && c.req.raw.signal.aborted;
+  if (!c.finalized || isAborted) return undefined;
+  // A handler that has written to Node's response returns RESPONSE_ALREADY_SENT, of which a copy would be sent again.
+  return c.res.headers.has("x-hono-already-sent") ? undefined : c.res;
 }
 
 // Supports default imports in code that is compiled to CommonJS.

@@ -25,17 +25,19 @@ export function rateLimit<Request extends object = AnyRequest>(options: RateLimi
   let hasWarned = false;
   return {
     async intercept(context, next) {
-      const type = context.getType();
-      if (type !== "http") {
-        if (!hasWarned) new Log().write(`handlers of the type ${type} are not limited, because the interceptor is for HTTP routes: call limiter.limit in them`);
+      const kind = context.getType();
+      if (kind !== "http") {
+        if (!hasWarned) new Log().write(`handlers of the type ${kind} are not limited, because the interceptor is for HTTP routes: call limiter.limit in them`);
         hasWarned = true;
         return next.handle();
       }
       const exchange = makeExchange(context);
       const verdict = await layer.decide(exchange);
+      // The content type is left to whoever writes the body, which may be the application's exception filter.
+      const { "content-type": type, ...headers } = verdict.headers;
       // Nest begins a stream of server-sent events without waiting for interceptors.
-      if (!exchange.response.headersSent) addRateLimitHeaders(exchange, exchange, verdict);
-      if (!verdict.allowed) throw makeException(verdict, verdict.status === 429 && options.denialBody !== undefined);
+      if (!exchange.response.headersSent) addRateLimitHeaders(exchange, exchange, { ...verdict, headers });
+      if (!verdict.allowed) throw makeException(verdict, type);
       return next.handle();
     },
   };
@@ -49,8 +51,9 @@ function makeExchange(context: ExecutionContext): NodeExchange<object> {
 }
 
 /** Exception filters expect an object, which Nest sends as JSON. Only a StreamableFile is sent as it is. */
-function makeException({ status, headers, body }: Verdict, hasOwnBody: boolean): HttpException {
-  const content = hasOwnBody ? new StreamableFile(Buffer.from(body), { type: headers["content-type"] }) : (JSON.parse(body) as object);
+function makeException({ status, body, hasOwnBody }: Verdict, type: string | undefined): HttpException {
+  // toJSON keeps a filter that embeds the file in its own JSON from showing the stream's internals.
+  const content = hasOwnBody ? Object.assign(new StreamableFile(Buffer.from(body), { type }), { toJSON: () => body }) : (JSON.parse(body) as object);
   const exception = new HttpException(content, status);
   exception.message = STATUS_CODES[status]!;
   return exception;

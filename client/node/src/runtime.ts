@@ -2,6 +2,8 @@
 
 export const IS_WORKERD = typeof navigator === "object" && navigator.userAgent === "Cloudflare-Workers";
 export const IS_BUN = "Bun" in globalThis;
+/** workerd lacks FinalizationRegistry before the compatibility date 2025-05-05. */
+export const Registry = typeof FinalizationRegistry === "function" ? FinalizationRegistry : undefined;
 
 // In an ESM bundle of esbuild, CommonJS can load Node's modules only through a global `require`. ioredis needs them too.
 const needsRequireShim = !canRequire() && !("require" in globalThis);

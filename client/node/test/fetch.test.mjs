@@ -1,12 +1,18 @@
 // What stint/fetch and stint/hono do beyond client/testdata/middleware.toml.
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { after, beforeEach, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { createAdaptorServer } from "@hono/node-server";
+import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { Hono } from "hono";
 import { bodyLimit } from "hono/body-limit";
+import { compress } from "hono/compress";
 import { secretKey } from "stint";
 import { header, rateLimit, secretHeader } from "stint/fetch";
 import { rateLimit as honoLimit } from "stint/hono";
-import { captureLog, newLimiter, startServer, until } from "./helpers.mjs";
+import { captureLog, newLimiter, serveHttp, startServer, turn, until } from "./helpers.mjs";
 
 const server = await startServer();
 after(() => server.stop());
@@ -15,6 +21,9 @@ beforeEach(async () => {
   await server.send("POLICY SET api 3 60/m");
   await server.send("POLICY SET jobs concurrency 1 1m");
 });
+
+setFlagsFromString("--expose-gc");
+const collectGarbage = runInNewContext("gc");
 
 const ADDRESS = "203.0.113.7";
 const isFree = async () => (await server.used(`jobs:${ADDRESS}`)) === 0;
@@ -141,6 +150,21 @@ for (const [name, build] of Object.entries(adapters)) {
     assert.deepEqual([(await leaving).status, handler.mock.callCount()], [503, 1]);
   });
 
+  test(`${name} does not refund an exception after a hang-up`, async (t) => {
+    captureLog(t);
+    const [caller, options] = [new AbortController(), withDefaults(t, { refund: (status) => status === 500 })];
+    const handle = build(options, ({ signal }) => (caller.abort(new Error("gone")), signal.throwIfAborted()));
+    await handle(makeRequest({ signal: caller.signal })).catch(() => {});
+    await options.limiter.close();
+    assert.equal(await server.used(`api:${ADDRESS}`), 1);
+  });
+
+  test(`${name} counts a key that is an address with spaces around it as that address`, async (t) => {
+    captureLog(t);
+    await start(t, { key: () => " 2001:db8::1 " })(makeRequest());
+    assert.equal(await server.used("api:2001:db8::/64"), 1);
+  });
+
   test(`${name} refunds neither a WebSocket nor a handler without a response`, async (t) => {
     captureLog(t);
     const options = withDefaults(t, { refund: () => true });
@@ -158,12 +182,14 @@ test("fetch passes the handler's further arguments on, also to address", async (
   assert.equal(await server.used("api:2001:db8::/64"), 1);
 });
 
-test("fetch does not refund an exception after a hang-up", async (t) => {
-  const [caller, options] = [new AbortController(), withDefaults(t, { refund: (status) => status === 500 })];
-  const handle = rateLimit(options, ({ signal }) => (caller.abort(), signal.throwIfAborted()));
-  await assert.rejects(handle(makeRequest({ signal: caller.signal })), { name: "AbortError" });
+test("fetch refunds a failure, but no response that is thrown", async (t) => {
+  const options = withDefaults(t, { refund: (status) => status === 500 });
+  const redirect = Object.assign(new Error("NEXT_REDIRECT"), { digest: "NEXT_REDIRECT;replace;/login;307;" });
+  for (const thrown of [redirect, new Response(null, { status: 401 }), new Error("oops")]) {
+    await assert.rejects(rateLimit(options, () => Promise.reject(thrown))(makeRequest()), (error) => error === thrown);
+  }
   await options.limiter.close();
-  assert.equal(await server.used(`api:${ADDRESS}`), 1);
+  assert.equal(await server.used(`api:${ADDRESS}`), 2);
 });
 
 test("each subrequest of a batch is charged, also with the batch's own Request", async (t) => {
@@ -200,4 +226,48 @@ test("Hono releases the lease of a HEAD request, and still reports a handler wit
   assert.equal((await app.request("/", { method: "HEAD" })).status, 200);
   await until(isFree);
   assert.equal((await app.request("/nothing")).status, 500);
+});
+
+test("a WebSocket under a concurrency policy causes one warning", async (t) => {
+  const log = captureLog(t);
+  const handle = rateLimit(withDefaults(t, { policy: "jobs" }), () => undefined);
+  for (let i = 0; i < 2; i++) {
+    await handle(makeRequest({ headers: { upgrade: "websocket" } }));
+    await until(isFree);
+  }
+  assert.deepEqual(log.map((line) => line.includes("ends with its handshake")), [true]);
+});
+
+test("Hono releases the lease of a body that is dropped behind a compressor", async (t) => {
+  const endless = () => new ReadableStream({ pull: (controller) => controller.enqueue(randomBytes(65_536)) });
+  const replace = (c, next) => next().then(turn).then(() => void (c.res = c.text("replaced")));
+  const app = new Hono().use(replace, compress(), honoLimit(withDefaults(t, { policy: "jobs" })));
+  const response = await app.get("/", (c) => c.text(endless())).request("/", { headers: { "accept-encoding": "gzip" } });
+  assert.equal(await response.text(), "replaced");
+  await until(() => (collectGarbage(), isFree()));
+});
+
+for (const [how, respond] of Object.entries({ throws: () => Promise.reject(new Error("late")), responds: (c) => c.text("late", 504) })) {
+  test(`Hono releases a lease when the handler returns, after an outer timeout that ${how}`, async (t) => {
+    const [running, work] = [Promise.withResolvers(), Promise.withResolvers()];
+    const onError = t.mock.fn((_, c) => c.text("late", 504));
+    let inner;
+    const app = new Hono().onError(onError).use((c, next) => ((inner = next()), running.promise.then(() => respond(c))));
+    app.use(honoLimit(withDefaults(t, { policy: "jobs" }))).get("/", () => (running.resolve(), work.promise));
+    const response = await app.request("/");
+    if (how === "responds") await response.text(); // Node's server sends a text without reading its body
+    assert.deepEqual([response.status, await isFree()], [504, false]);
+    work.resolve(hello());
+    await inner;
+    await until(isFree);
+    assert.equal(onError.mock.callCount(), how === "throws" ? 1 : 0);
+  });
+}
+
+// This test comes last, because the server replaces the global Request and Response.
+test("a handler of Hono can write to Node's response", async (t) => {
+  const errors = t.mock.method(console, "error");
+  const app = new Hono().use(honoLimit(withDefaults(t))).get("/", (c) => (c.env.outgoing.end("hello"), RESPONSE_ALREADY_SENT));
+  const response = await fetch(await serveHttp(t, createAdaptorServer(app)));
+  assert.deepEqual([await response.text(), errors.mock.callCount()], ["hello", 0]);
 });

@@ -52,6 +52,14 @@ for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
     assert.deepEqual([response.status, response.headers.get("retry-after"), message, problem["violated-policies"]], [429, "1", "Too Many Requests", ["api"]]);
   });
 
+  test(`${Adapter.name}: an exception filter can embed the application's denial in JSON`, async (t) => {
+    const write = (error, host) => host.switchToHttp().getResponse().status(error.getStatus()).send({ error: error.getResponse() });
+    const url = await start(t, { denialBody: () => ({ body: "wait", contentType: "text/plain" }) }, { filters: [{ catch: write }] });
+    await fetch(url);
+    const response = await fetch(url);
+    assert.deepEqual([response.status, response.headers.get("content-type"), await response.json()], [429, "application/json; charset=utf-8", { error: "wait" }]);
+  });
+
   test(`${Adapter.name}: the application's denial keeps its type on a route with another`, async (t) => {
     const denialBody = () => ({ body: "<p>wait", contentType: "text/html; charset=utf-8" });
     const url = await start(t, { denialBody }, { decorators: [Get(), Header("Content-Type", "text/csv")] });

@@ -7,6 +7,7 @@ import { clock, type Timer } from "../clock.js";
 import { InvalidRequest } from "../errors.js";
 import type { Log } from "../log.js";
 import { isAbort, onAbort } from "../timers.js";
+import { Registry } from "../runtime.js";
 import { type TrackedCheck, checkCost, type Costs } from "./reservation.js";
 import type { Source } from "./source.js";
 
@@ -15,8 +16,7 @@ const DEADLINE_MARGIN_MS = 5000;
 /** How often a stream that has outlasted its receipts is billed for its new chunks. */
 const OVERDUE_INTERVAL_MS = 1000;
 
-/** workerd lacks FinalizationRegistry before the compatibility date 2025-05-05. There, a dropped reservation ends at its TTL. */
-const Registry = typeof FinalizationRegistry === "function" ? FinalizationRegistry : undefined;
+// Without a registry, a dropped reservation ends at its TTL.
 const droppedReservations = Registry && new Registry<ReservationAccount>((account) => account.endWithoutSettling());
 const droppedMeters = Registry && new Registry<ReservationAccount>((account) => void account.endStream());
 

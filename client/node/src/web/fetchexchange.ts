@@ -1,4 +1,5 @@
 // The exchange of frameworks whose handlers get a Request and return a Response.
+import { Log } from "../log.js";
 import { IS_BUN } from "../runtime.js";
 import { onAbort } from "../timers.js";
 import { shareWeakField } from "../weakfield.js";
@@ -62,6 +63,22 @@ export function splitOptions<Request>(all: FetchOptions<Request>): [FetchOptions
   return [address, options];
 }
 
+/**
+ * Reports whether a thrown value counts as 500. Frameworks also throw their responses, whose status we do not know: Next.js's
+ * `redirect` and `notFound` throw an error with a digest, and others throw something that is no error.
+ */
+function isFailure(thrown: unknown): boolean {
+  return thrown instanceof Error && !("digest" in thrown);
+}
+
+let hasWarnedOfWebSocket = false;
+
+function warnOfWebSocket(): void {
+  if (hasWarnedOfWebSocket) return;
+  hasWarnedOfWebSocket = true;
+  new Log().write("a WebSocket's lease ends with its handshake, because a Response does not show when the socket closes: call limiter.lease in the socket's handler");
+}
+
 export class FetchExchange<Context extends object> implements Exchange<Context>, StatusSource {
   readonly request: Context;
   readonly dispatch: FetchDispatch;
@@ -92,12 +109,18 @@ export class FetchExchange<Context extends object> implements Exchange<Context>,
       return this.#finishResponse(await host.handle(fields));
     } catch (error) {
       // The hang-up may have caused the exception. A refund would then give callers the handler's work for free.
-      if (!this.#raw.signal.aborted) this.#reportStatus(500);
-      this.#hold?.end();
+      if (isFailure(error) && !this.#raw.signal.aborted) this.#reportStatus(500);
+      this.endLeases();
       throw error;
     } finally {
       if (isOutermost) layers.length = 0;
     }
+  }
+
+  /** Ends the leases without waiting for a body. */
+  endLeases(): void {
+    this.#hold?.end();
+    this.#hold = undefined;
   }
 
   #finishDenial(response: Response, verdict: Verdict): Response {
@@ -107,28 +130,42 @@ export class FetchExchange<Context extends object> implements Exchange<Context>,
   }
 
   #finishResponse<Result extends Response | void>(result: Result): Result | Response {
+    if (this.#hold && this.#isWebSocket()) warnOfWebSocket();
     // After an upgrade, Bun's handlers return nothing, and others' a status that no copy can have.
     if (!result || result.status < 200) {
-      this.#hold?.end();
+      this.endLeases();
       return result;
     }
-    const wanted = [...this.dispatch.fields];
-    // Bun gives a string its type only when it sends it, and would send our stream without one, which browsers may take for HTML.
-    if (IS_BUN && this.#hold && result.body) wanted.push(["content-type", "text/plain;charset=utf-8"]);
-    const missing = wanted.filter(([name]) => !result.headers.has(name));
-    let response: Response = result;
-    if (this.#hold || missing.length > 0) {
-      // Copy the response, because its headers may be immutable, or it may be sent to other callers too.
-      response = new Response(this.#hold ? this.#hold.watchBody(result.body) : result.body, result);
-      for (const [name, value] of missing) response.headers.set(name, value);
-    }
+    const response = this.#extendResponse(result);
     this.#reportStatus(result.status);
     return response;
   }
 
+  /** Adds the missing header fields, and watches the body for the leases. */
+  #extendResponse(original: Response): Response {
+    const wanted = [...this.dispatch.fields];
+    // Bun gives a string its type only when it sends it, and would send our stream without one, which browsers may take for HTML.
+    if (IS_BUN && this.#hold && original.body) wanted.push(["content-type", "text/plain;charset=utf-8"]);
+    const missing = wanted.filter(([name]) => !original.headers.has(name));
+    if (!this.#hold && missing.length === 0) return original;
+    // Outer middleware has responded in the meantime, as after a timeout.
+    if (original.bodyUsed || original.body?.locked) {
+      this.endLeases();
+      return original;
+    }
+    // Copy the response, because its headers may be immutable, or it may be sent to other callers too.
+    const copy = new Response(this.#hold ? this.#hold.watchBody(original.body) : original.body, original);
+    for (const [name, value] of missing) copy.headers.set(name, value);
+    return copy;
+  }
+
   #reportStatus(status: number): void {
     // A WebSocket is never refunded, whichever status its framework shows.
-    if (this.#statusListener && this.readHeader("upgrade")?.toLowerCase() !== "websocket") this.#statusListener(status);
+    if (this.#statusListener && !this.#isWebSocket()) this.#statusListener(status);
+  }
+
+  #isWebSocket(): boolean {
+    return this.readHeader("upgrade")?.toLowerCase() === "websocket";
   }
 
   get method(): string {

@@ -1,10 +1,13 @@
 import { clock, type Timer } from "../clock.js";
+import { Registry } from "../runtime.js";
 import { onAbort } from "../timers.js";
+
+const droppedBodies = Registry && new Registry<ResponseHold>((hold) => hold.end());
 
 /**
  * Finds the end of a handler's work, which is when its response's body ends, fails or is cancelled. Two kinds of body may never be
  * cancelled: one whose caller has hung up, which counts as cancelled, and one that outer middleware has dropped. So somebody must
- * begin to read a body within `holdMs`.
+ * begin to read a body within `holdMs`. If it is dropped after that, as behind a compressor, only the garbage collector can tell.
  */
 export class ResponseHold {
   readonly #outcome = Promise.withResolvers<boolean>();
@@ -30,6 +33,7 @@ export class ResponseHold {
 
   end(): void {
     this.#stopListening();
+    droppedBodies?.unregister(this);
     clock.clearTimer(this.#timer);
     this.#outcome.resolve(true);
   }
@@ -52,6 +56,8 @@ export class ResponseHold {
       else controller.enqueue(chunk.value);
     };
     // Without a queue, the first pull shows that somebody reads.
-    return new ReadableStream({ pull, cancel: (reason) => reader.cancel(reason) }, { highWaterMark: 0 });
+    const watched = new ReadableStream({ pull, cancel: (reason) => reader.cancel(reason) }, { highWaterMark: 0 });
+    droppedBodies?.register(watched, this, this);
+    return watched;
   }
 }

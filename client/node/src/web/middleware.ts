@@ -17,6 +17,8 @@ import { isPreflight } from "./warnings.js";
 export type Verdict = Pick<Result, "allowed" | "status" | "headers" | "body"> & {
   /** The earlier checks whose RateLimit items these headers replace. */
   outdated?: readonly HeaderItem[];
+  /** The body is from the option `denialBody`, and not the problem details. */
+  hasOwnBody?: boolean;
 };
 
 /** The result of a layer's check. `outcome` is absent if earlier layers have already charged all limits. */
@@ -84,7 +86,7 @@ export class MiddlewareLayer<Request extends object> {
       checkType("body", body, "string");
       checkType("contentType", contentType, "string");
       if (!/^[ -~]+$/.test(contentType)) throw new TypeError("contentType must be printable ASCII");
-      return { ...verdict, body, headers: { ...verdict.headers, "content-type": contentType } };
+      return { ...verdict, body, hasOwnBody: true, headers: { ...verdict.headers, "content-type": contentType } };
     } catch (thrown) {
       this.#log.error("denialBody", `the function denialBody has failed, so the default body is sent: ${describeThrown(thrown)}`);
       return verdict;

@@ -44,7 +44,7 @@ function joinDispatch({ incoming, response, reply }: Parts<unknown>): NodeDispat
   return dispatch;
 }
 
-/** It is also the header fields of its response. */
+/** The exchange also implements Fields for its response, which saves an object for each request. */
 export class NodeExchange<Request> implements Exchange<Request>, Fields {
   readonly request: Request;
   readonly ip: string | undefined;

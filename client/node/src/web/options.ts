@@ -45,7 +45,7 @@ export type MiddlewareOptions<Request> = {
    * for 10 minutes. If it is given up, it is logged, and `onError` gets its last error.
    */
   refund?: (status: number) => boolean | PromiseLike<boolean>;
-  /** Returns the body of a 429, in place of the problem details. If it fails, that is logged, and the caller gets those. */
+  /** Returns the body of a 429, in place of the problem details. If the function fails, its error is logged, and the default is sent. */
   denialBody?: (result: Result, request: Request) => DenialBody | PromiseLike<DenialBody>;
   /** Gets every error of stint, in addition to the log. */
   onError?: (error: StintError, request: Request) => unknown;
