@@ -66,7 +66,7 @@ test("plainHeader gives the keys of the Go middleware", () => {
     ["X-Api-Key", "[2001:db8::1]", undefined],
     ["X-Api-Key", "203.0.113.7/anything", undefined],
     ["X-Api-Key", utf8("\u00a0203.0.113.7\u0085"), undefined],
-    ["X-Api-Key", "203.0.113.7:80", "203.0.113.7:80"],
+    ["X-Api-Key", "203.0.113.7:80", undefined],
     ["X-Api-Key", utf8("clé à"), "clé à"],
     ["X-Api-Key", "bEARER \t t", "Bearer t"],
     ["X-Api-Key", "token  t", "token  t"],
