@@ -105,7 +105,10 @@ export async function cluster(browser) {
   const nodes = await threeNodes();
   const page = await open(browser, nodes[0], '', {expected: /ERR_|503/});
   await page.sees('3 of 3 nodes respond');
-  await nodes[1].send('POLICY SET api 1 1/h\r\nLIMIT api alice\r\nLIMIT api alice');
+  // A node's decisions count from its first sample on, and the status that first shows it may not have had one in time.
+  await page.waitForResponse(/api\/status/);
+  const replies = await nodes[1].send('POLICY SET api 1 1/h\r\nLIMIT api alice\r\nLIMIT api alice');
+  check('the new cluster decides', !/^-/m.test(replies), replies);
   await page.sees('50 % of 2');
   await until('the reason why a node without clients has no time to decide', async () => {
     await nodes[1].send('LIMIT api alice'); // the tile shows only the last seconds
