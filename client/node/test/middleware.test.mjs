@@ -78,6 +78,12 @@ for (const [name, build] of Object.entries(frameworks)) {
     for (const [last, status] of [["a", 200], ["a", 429], ["b", 200]]) assert.equal((await get({ user: "é".repeat(5000) + last, cost: 2 })).status, status);
   });
 
+  test(`${name} counts a key that is an IPv6 address by its network`, async (t) => {
+    captureLog(t);
+    const { get } = await start(t, { policy: "api", key: (req) => req.headers.host });
+    for (const [i, status] of [200, 200, 429].entries()) assert.equal((await get({ host: `[2001:db8::${i}]` })).status, status);
+  });
+
   test(`${name} checks several limits, and lists those of earlier middleware`, async (t) => {
     const { get } = await start(t, [{ policy: "pro", key: () => 7 }, { limits: [{ policy: "api" }, { policy: "api", key: () => null }, { policy: "pro", key: () => "\ud800", cost: 5 }] }]);
     assert.equal((await get()).headers.ratelimit, '"pro";r=99;t=1, "api";r=1;t=1, "pro";r=95;t=1');
