@@ -1,6 +1,6 @@
 // The Go apps of client/testdata/middleware.toml. .ci/lib/packages/web_app.py describes an app.
 //
-// This file has what they share. router.go makes it the net/http app, and those of ../echo and ../gin replace that file.
+// This file has the code that the Go apps share. router.go adds the routes of net/http; ../echo and ../gin replace router.go.
 package main
 
 import (
