@@ -55,7 +55,7 @@ func (r *benchRun) planPublished(p program) []tablePlan {
 		r.planDurability(p),
 		r.planScale(p),
 		r.planCluster(p),
-		r.planLightLoad(p),
+		r.planClusterCost(p),
 		r.planCeiling(p),
 		r.planCloud(p),
 		r.planWorstCaseTable("failover", 7, measureFailover, subject{name: stintCluster, deployment: p.newDeployment("strict", 3)}),

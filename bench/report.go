@@ -17,7 +17,7 @@ const publishedDir, pageName = "docs", "benchmarks.md"
 var (
 	// publishedNames lists the tables of the published page. The page has a marked section for each, and one for
 	// "setup".
-	publishedNames = []string{"results", tlsTable, "durability", scaleTable, "cluster", lightLoadTable, ceilingTable, "cloud", "failover", "memory", checkCostTable, twoLimitsTable, highlightsTable, patternsTable, "gateways", "middleware"}
+	publishedNames = []string{"results", tlsTable, "durability", scaleTable, "cluster", clusterCostTable, ceilingTable, "cloud", "failover", "memory", checkCostTable, twoLimitsTable, highlightsTable, patternsTable, "gateways", "middleware"}
 	// extraNames lists the tables that must be requested with -only. They are printed but not published.
 	extraNames = []string{"commands", "limiters", "zset", loopsTable, "flood", pollsTable, "denials", snapshotTable, "shards", "limitall", "move", historyTable,
 		"receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "clients"}

@@ -217,9 +217,14 @@ func (s *server) readInfoAndCPU() (info string, cpu float64, err error) {
 		if info, err = p.fetchInfo(); err != nil {
 			return "", 0, fmt.Errorf("INFO: %w", err)
 		}
-		cpu += 1e6 * (numericField(info, "used_cpu_user") + numericField(info, "used_cpu_sys"))
+		cpu += cpuMicroseconds(info)
 	}
 	return info, cpu, nil
+}
+
+// cpuMicroseconds returns the user and system CPU time that a reply to INFO reports.
+func cpuMicroseconds(info string) float64 {
+	return 1e6 * (numericField(info, "used_cpu_user") + numericField(info, "used_cpu_sys"))
 }
 
 // sleep waits for d. If ctx ends first, it returns ctx's error.
