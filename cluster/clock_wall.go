@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // Absolute times and calendars follow the wall clock of a majority of the voters. A minority cannot move that clock,
@@ -96,13 +97,11 @@ func (c *clusterClock) updateWallOffsets(config raft.Configuration, samples []cl
 
 // watchWallClocks compares the voters' wall clocks every wallCheckInterval, until ctx ends.
 func (c *clusterClock) watchWallClocks(ctx context.Context) {
-	ticker := time.NewTicker(wallCheckInterval)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(wallCheckInterval):
 		}
 		config := c.host.latestConfiguration()
 		samples := c.sampleVoters(ctx, config, len(config.Servers))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // Raft keeps a leader as long as its heartbeats succeed, even if it cannot commit. That happens if a leadership
@@ -73,14 +74,12 @@ func (p *leaderProgress) countSteps(g *Group) uint64 {
 // to restart that work.
 func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 	defer p.stuck.Store(false)
-	ticker := time.NewTicker(g.cfg.ElectionTimeout / 4)
-	defer ticker.Stop()
 	var committed, steps, rounds uint64
 	for decided, moved := time.Now(), time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(g.cfg.ElectionTimeout / 4):
 		}
 		now, commit, step := time.Now(), g.raft.CommitIndex(), p.countSteps(g)
 		round := p.rounds.Load()

@@ -10,6 +10,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // A new node joins as a non-voter and replicates the state. The leader promotes it once it has stayed within
@@ -18,7 +19,7 @@ import (
 const (
 	promoteWithin    = 1000
 	promoteAfter     = 5 * time.Second
-	maintainInterval = 200 * time.Millisecond
+	maintainInterval = 250 * time.Millisecond
 )
 
 // changeMembership applies a Raft configuration change, provided that the current configuration still equals
@@ -82,14 +83,12 @@ func (g *Group) setDemoted(ctx context.Context, id raft.ServerID, on bool) error
 // maintainMembership is the leader's goroutine that promotes non-voters, deletes the records of departed nodes, and
 // raises the format level.
 func (g *Group) maintainMembership(ctx context.Context) {
-	ticker := time.NewTicker(maintainInterval)
-	defer ticker.Stop()
 	keptUp := map[raft.ServerID]time.Time{} // for each non-voter, the time since which it has kept up
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(maintainInterval):
 		}
 		if s, err := g.findMember(string(g.id)); err == nil {
 			_ = g.updateMemberAddress(ctx, s, g.addr())

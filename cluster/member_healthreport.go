@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // Four times a second, each follower reports its addresses to the leader, which replies with the health of the
@@ -62,8 +63,7 @@ type leaderReply struct {
 // runReportLoop is the goroutine that reports to the leader, or probes for peers if there is no leader. It also
 // persists the peers' IP hints.
 func (g *Group) runReportLoop() {
-	ticker := time.NewTicker(reportInterval)
-	defer ticker.Stop()
+	tick := grid.After(reportInterval)
 	var stored storedIPHints
 	stored.load(g)
 	defer stored.save(g)
@@ -71,7 +71,8 @@ func (g *Group) runReportLoop() {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-ticker.C:
+		case <-tick:
+			tick = grid.After(reportInterval) // before the round, so that a report follows a slow search for peers at once
 		}
 		g.mu.Lock()
 		r, leaderless := g.route, g.leaderlessSince

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 const (
@@ -38,14 +39,12 @@ type reconciler struct {
 
 // run is the reconciler's goroutine, for as long as Raft runs.
 func (r *reconciler) run() {
-	ticker := time.NewTicker(reportInterval)
-	defer ticker.Stop()
 	r.reclaimingSince, r.lastMatched = time.Now(), time.Now()
 	for {
 		select {
 		case <-r.g.ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(reportInterval):
 		}
 		if list := r.g.cfg.Port.declaredMembers(); list != nil {
 			ctx, cancel := context.WithTimeout(r.g.ctx, adminTimeout)

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 func removedNodeReason(node, addr string) string {
@@ -32,13 +32,11 @@ func (m *removalWatch) load(log raft.StableStore) error {
 // watch is the goroutine that rechecks this node's membership with its peers while the node has no leader, has a
 // recorded problem, or is marked as removed.
 func (m *removalWatch) watch(g *Group) {
-	ticker := time.NewTicker(reportInterval)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(reportInterval):
 		}
 		r, was := g.leader(), m.removed.Load()
 		if r != (leaderRoute{}) && !was && g.problem.Load() == nil { // g.problem is set if the leader rejects this node's report

@@ -16,6 +16,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // A sync or a snapshot blocks Raft's main loop, so to Raft a node that waits for either looks like a broken network.
@@ -115,13 +116,11 @@ func (w *waitTracker) describeWaits() string {
 // run is the goroutine that asks the members.
 func (w *waitTracker) run(ctx context.Context) {
 	g := w.g
-	ticker := time.NewTicker(waitInterval)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(waitInterval):
 		}
 		members := map[raft.ServerID]*memberWait{}
 		for _, s := range g.latestConfiguration().Servers {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // After a snapshot, a tail of the log is kept so that returning followers can catch up. minTrailingLogs and
@@ -14,7 +16,7 @@ import (
 const (
 	minTrailingLogs       = maxAppendEntries + 1 // enough to resend a partly failed AppendEntries: all its entries and the preceding one
 	trailingBytes         = 16 << 20
-	snapshotCheckInterval = 200 * time.Millisecond // how often the length of the log is checked
+	snapshotCheckInterval = 250 * time.Millisecond // how often the length of the log is checked
 )
 
 // snapshotState holds the snapshot lock, the newest snapshot's metadata, and snapshot stats.
@@ -42,14 +44,12 @@ func (s *snapshotState) newestMeta() raft.SnapshotMeta {
 // takeSnapshots is the goroutine that takes a snapshot whenever the log reaches snapshotThreshold. The threshold is
 // at least half the size of the last snapshot, which bounds write amplification to a small factor.
 func (g *Group) takeSnapshots() {
-	ticker := time.NewTicker(snapshotCheckInterval)
-	defer ticker.Stop()
 	var pause time.Time // end of the backoff after a failure
 	for {
 		select {
 		case <-g.ctx.Done():
 			return
-		case now := <-ticker.C:
+		case now := <-grid.After(snapshotCheckInterval):
 			due := g.snapshot.wanted.Swap(false) || g.cfg.Log.Bytes() >= g.snapshotThreshold()
 			if !due || now.Before(pause) {
 				continue

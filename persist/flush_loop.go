@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
@@ -85,18 +86,7 @@ func (st *State) Start() (*Flusher, error) {
 func (f *Flusher) run() {
 	defer close(f.done)
 	defer f.shutdown()
-	tick := f.st.o.tick
-	if tick == nil {
-		t := time.NewTicker(f.st.o.Interval)
-		defer t.Stop()
-		tick = t.C
-	}
-	check := f.st.o.check
-	if check == nil && f.st.o.Journal {
-		t := time.NewTicker(journalCheck)
-		defer t.Stop()
-		check = t.C
-	}
+	tick, check := f.nextFlush(), f.nextJournalCheck()
 	rest := time.NewTimer(0)
 	defer rest.Stop()
 	for {
@@ -115,12 +105,14 @@ func (f *Flusher) run() {
 		select {
 		case <-f.stop: // the next round ends the loop
 		case <-tick:
+			tick = f.nextFlush() // before the flush, so that the next one follows a slow flush at once
 			_ = f.flush(durable.Pause)
 		case <-f.wake:
 			_ = f.flush(nil)
 		case <-f.job.journal.due:
 			_ = f.flush(nil)
 		case <-check:
+			check = f.nextJournalCheck()
 			// After a failure, flush without waiting for the interval. The journal is useless without the state
 			// file, and grows until a flush succeeds.
 			if f.checkJournal() || f.writeFails || f.st.checkNotReplaced() != nil {
@@ -132,6 +124,22 @@ func (f *Flusher) run() {
 			rest.Reset(min(time.Since(begin), maxDumpPause))
 		}
 	}
+}
+
+// nextFlush returns a channel that fires when the next periodic flush is due.
+func (f *Flusher) nextFlush() <-chan time.Time {
+	if f.st.o.tick != nil {
+		return f.st.o.tick
+	}
+	return grid.After(f.st.o.Interval)
+}
+
+// nextJournalCheck returns a channel that fires when the journal is due for a check, or nil if there is no journal.
+func (f *Flusher) nextJournalCheck() <-chan time.Time {
+	if f.st.o.check != nil || !f.st.o.Journal {
+		return f.st.o.check
+	}
+	return grid.After(journalCheck)
 }
 
 // isStopping reports whether Close was called.

@@ -10,6 +10,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/memcap"
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/server/input"
 )
 
@@ -144,9 +145,8 @@ func (b *memoryBudget) logAttrs() []any {
 // watch calls updateGoLimitAndWarn periodically until stop is closed. A Raft node has all its keys only once
 // waitReady succeeds, so the default --max-memory is recomputed until then.
 func (b *memoryBudget) watch(waitReady func(context.Context) error, stop <-chan struct{}) {
-	tick := time.NewTicker(memoryCheckInterval)
-	defer tick.Stop()
 	for ready := false; ; b.updateGoLimitAndWarn() {
+		tick := grid.After(memoryCheckInterval) // before waitReady, so that no pause follows its timeout
 		if !ready {
 			ctx, cancel := context.WithTimeout(context.Background(), memoryCheckInterval)
 			ready = waitReady(ctx) == nil
@@ -154,7 +154,7 @@ func (b *memoryBudget) watch(waitReady func(context.Context) error, stop <-chan 
 			b.applyDefaultMaxMemory()
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-stop:
 			return
 		}

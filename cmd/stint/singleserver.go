@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/cmd/stint/internal/tools"
+	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/embedded"
 )
@@ -107,7 +108,7 @@ func waitForOtherMembers(ctx context.Context, node embedded.Config, detector *cl
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(membersPollInterval):
+		case <-grid.After(membersPollInterval):
 		}
 		_, outvoted := detector.SecondLimiter()
 		grows, err := shouldRestartAsRaftNode(ctx, node, outvoted)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // certificateCheckInterval is how often a running server checks whether its certificate is about to expire. One
@@ -20,16 +22,15 @@ const policyCheckInterval = 10 * time.Second
 // runPeriodicWarnings warns about expiring certificates, rules with an unusable policy and configuration drift,
 // until the server stops.
 func (s *Server) runPeriodicWarnings() {
-	certificate, policies := time.NewTicker(certificateCheckInterval), time.NewTicker(policyCheckInterval)
+	certificate := time.NewTicker(certificateCheckInterval) // off the grid, so that a whole day follows the warning at startup
 	defer certificate.Stop()
-	defer policies.Stop()
 	for {
 		s.warnRulesWithUnusablePolicy()
 		s.logConfigDrift()
 		select {
 		case now := <-certificate.C:
 			s.secrets.warnCertificateProblems(now, s.log)
-		case <-policies.C:
+		case <-grid.After(policyCheckInterval):
 		case <-s.stopping:
 			return
 		}

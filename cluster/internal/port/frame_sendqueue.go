@@ -3,7 +3,8 @@ package port
 import (
 	"net"
 	"sync"
-	"time"
+
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // sendQueue buffers the outgoing frames of one connection.
@@ -52,8 +53,7 @@ func (o *sendQueue) wakeWriter() {
 // writeLoop writes the queued frames in batches, until the queue is closed or a write fails. While idle it sends
 // heartbeats. Otherwise the peer would consider this node dead when a reply is slow, as after a large request.
 func (o *sendQueue) writeLoop(c net.Conn) error {
-	beat := time.NewTicker(HeartbeatInterval)
-	defer beat.Stop()
+	beat := grid.After(HeartbeatInterval)
 	var spare []byte
 	for {
 		o.mu.Lock()
@@ -76,7 +76,8 @@ func (o *sendQueue) writeLoop(c net.Conn) error {
 		}
 		select {
 		case <-o.wake:
-		case <-beat.C:
+		case <-beat:
+			beat = grid.After(HeartbeatInterval)
 			o.add(0, kindHeartbeat, nil)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/seeded"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // Raft's transport gives each request one deadline. That is too early for a large request on a slow link, or for a
@@ -49,13 +50,11 @@ func (p *Port) serveStream(c *conn) {
 	defer cancel()
 	s := &incomingStream{conn: c, stopHeartbeats: cancel}
 	p.offerStream(ctx, s)
-	ticker := time.NewTicker(p.o.StreamHeartbeat)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(p.o.StreamHeartbeat):
 		}
 		kind := uint8(kindHeartbeat)
 		if s.received.Swap(false) {

@@ -10,6 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 const (
@@ -55,10 +56,14 @@ func (s *Server) backfillHistories() {
 	review := historyReview{state: b.state, update: b.update}
 	for warned := false; ; {
 		b.scheduleScan(s.info.Shards())
-		select { // the wait lets requests that still use the old policy finish
+		pause := grid.Until(backfillEvery)
+		if b.databasesLeft > 0 {
+			pause = backfillEvery // the whole wait lets requests that still use the old policy finish
+		}
+		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(backfillEvery):
+		case <-time.After(pause):
 		}
 		err := b.run(ctx)
 		if err == nil {

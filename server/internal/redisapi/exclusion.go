@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
 
@@ -47,7 +48,7 @@ func (s *Server) watchExclusion(group exclusionReporter) {
 			return true
 		}
 	}
-	for was := store.Exclusion(""); wait(exclusionEvery); {
+	for was := store.Exclusion(""); wait(grid.Until(exclusionEvery)); {
 		kind, reason := group.Excluded()
 		switch {
 		case kind == was:

@@ -1,6 +1,10 @@
 package redisapi
 
-import "time"
+import (
+	"time"
+
+	"github.com/stint-dev/stint/internal/grid"
+)
 
 // How often events are fetched from the engine for logging. The engine buffers only a few, so these intervals also
 // rate-limit the log: eight bans a second, and one warning of each kind a minute.
@@ -12,15 +16,13 @@ const (
 // logEngineEvents is the goroutine that logs the bans and warnings recorded by the engine. It has no other job, so
 // a slow log delays no other work.
 func (s *Server) logEngineEvents() {
-	ticker := time.NewTicker(bansEvery)
-	defer ticker.Stop()
 	var tooCostly, limitConflict, evicted, unknownTier time.Time // when each warning was last logged
 	var evictions int64
 	for stopped := false; !stopped; {
 		select {
 		case <-s.stop:
 			stopped = true
-		case <-ticker.C:
+		case <-grid.After(bansEvery):
 		}
 		s.logBans()
 		if time.Since(tooCostly) >= warningsEvery && s.logCostOverCapacity() {

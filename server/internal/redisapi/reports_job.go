@@ -8,6 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/server/internal/command/billing"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
@@ -20,8 +21,6 @@ const settleReportsEvery = time.Second
 func (s *Server) settleReports() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })
-	ticker := time.NewTicker(settleReportsEvery)
-	defer ticker.Stop()
 	for warned := false; ; {
 		err := s.settleDueReports(ctx)
 		failed := err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrNotLeader)
@@ -32,7 +31,7 @@ func (s *Server) settleReports() {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-grid.After(settleReportsEvery):
 		}
 	}
 }

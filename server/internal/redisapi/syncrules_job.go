@@ -3,6 +3,8 @@ package redisapi
 import (
 	"context"
 	"time"
+
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // The interval at which the store is synchronized with the rules, and the retry delay after an error.
@@ -16,15 +18,15 @@ const (
 func (s *Server) syncRules() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })
-	for pause := syncEvery; ; {
+	for pause := grid.Until(syncEvery); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		}
-		pause = syncEvery
-		if !s.syncRulesOnce(ctx) {
-			pause = syncRetry
+		pause = syncRetry
+		if s.syncRulesOnce(ctx) {
+			pause = grid.Until(syncEvery)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // A change is loaded at most pollInterval + settleTime after the last write.
@@ -38,13 +40,11 @@ func (f *File) Watch(ctx context.Context) {
 	if !f.watched {
 		return
 	}
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	for ctx.Err() == nil && f.lock(ctx) == nil {
 		f.poll(ctx)
 		f.unlock()
 		select {
-		case <-tick.C:
+		case <-grid.After(pollInterval):
 		case <-ctx.Done():
 		}
 	}

@@ -8,13 +8,15 @@ import (
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // healthNames are the services that health checks may name. The last is what envoyproxy/ratelimit calls itself.
 var healthNames = []string{"", serviceName, "ratelimit"}
 
 // watchInterval is how often a Watch looks for a change.
-const watchInterval = 200 * time.Millisecond
+const watchInterval = 250 * time.Millisecond
 
 // healthServer implements grpc.health.v1. Unlike grpc-go's implementation, it queries the node on each call instead
 // of storing a status, so it is never stale.
@@ -52,8 +54,6 @@ func (h healthServer) List(context.Context, *healthpb.HealthListRequest) (*healt
 func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
 	ctx := stream.Context()
 	ctx.Value(timeoutTimerKey{}).(*time.Timer).Stop() // the request has arrived, so cancel the read timeout
-	tick := time.NewTicker(watchInterval)
-	defer tick.Stop()
 	last := healthpb.HealthCheckResponse_UNKNOWN
 	for {
 		ended := ctx.Err() != nil
@@ -67,7 +67,7 @@ func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Heal
 			return status.Error(codes.Unavailable, "the server is stopping") // also reached when the client disconnects
 		}
 		select {
-		case <-tick.C:
+		case <-grid.After(watchInterval):
 		case <-ctx.Done():
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // Tuning constants for the event loops.
@@ -107,11 +109,9 @@ func (ls *eventLoops) start() bool {
 
 // runIdleSweeps periodically makes every loop check for idle connections, until the server stops.
 func (ls *eventLoops) runIdleSweeps() {
-	ticker := time.NewTicker(idleSweepInterval)
-	defer ticker.Stop()
 	for {
 		select {
-		case now := <-ticker.C:
+		case now := <-grid.After(idleSweepInterval):
 			ls.postToAll(func(l *eventLoop) { l.sweepIdleConns(now, 0) })
 		case <-ls.s.done:
 			return
