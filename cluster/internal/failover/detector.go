@@ -8,8 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/internal/grid"
 )
 
 // Detector watches the leader from one node. Its methods are safe for concurrent use.
@@ -53,12 +56,16 @@ const firstProbePause = 2 * time.Millisecond
 
 // Run watches the leader until ctx ends. Raft must have started.
 func (d *Detector) Run(ctx context.Context) {
-	idle := d.cfg.ElectionTimeout / 20
+	idle := d.checkInterval()
 	pause := idle
 	for {
+		var due <-chan time.Time
 		suspected := d.suspected
 		if pause < idle {
 			suspected = nil // ignore new suspicions during the backoff, so that a flood of failing calls does not become a flood of probes
+			due = time.After(pause)
+		} else {
+			due = d.nextCheck()
 		}
 		select {
 		case <-ctx.Done():
@@ -66,7 +73,7 @@ func (d *Detector) Run(ctx context.Context) {
 		case <-suspected:
 			pause = firstProbePause / 2
 		case <-d.changed:
-		case <-time.After(pause):
+		case <-due:
 		}
 		if pause < idle {
 			d.probeLeader(ctx)
@@ -75,6 +82,37 @@ func (d *Detector) Run(ctx context.Context) {
 		d.updateLeaderStalled()
 		d.maybeStartElection(ctx)
 	}
+}
+
+// checkInterval is the time between checks while the leader is unknown, down, silent or stalled.
+func (d *Detector) checkInterval() time.Duration { return d.cfg.ElectionTimeout / 20 }
+
+// nextCheck returns a channel that fires when Run must check the leader again. It returns nil on the leader, whose
+// role cannot end without a call of NoteChange.
+//
+// A follower that hears its leader sleeps at most until that leader could count as stalled or silent. Further
+// messages can only postpone that moment. The follower checks earlier if it wakes for a report anyway, which usually
+// saves a wake-up of its own.
+func (d *Detector) nextCheck() <-chan time.Time {
+	r := d.host.Raft()
+	_, leader := r.LeaderWithID()
+	term, heard := r.CurrentTerm(), r.LastContact()
+	d.mu.Lock()
+	recorded := leader != "" && d.lastLeaderTerm == term // ownBallot records no term while the node cannot vote
+	down := d.leaderDownAt.After(heard)
+	d.mu.Unlock()
+	if recorded && r.State() == raft.Leader {
+		return nil
+	}
+	stallStart := heard
+	if replied, ok := d.host.LastReportReply(); ok && replied.After(heard) {
+		stallStart = replied
+	}
+	left := min(d.stallTimeout()-time.Since(stallStart), d.leaderSilenceTimeout()-time.Since(heard))
+	if !recorded || down || left <= 0 || d.LeaderStalled() {
+		return time.After(d.checkInterval())
+	}
+	return time.After(min(left, grid.Until(d.cfg.ReportInterval)))
 }
 
 // probeLeader probes the leader, and records it as down if it is not running, has restarted or has stepped down.
@@ -96,12 +134,17 @@ func (d *Detector) probeLeader(ctx context.Context) {
 	}
 }
 
+// stallTimeout returns how long the leader may send neither heartbeats nor replies before it counts as stalled.
+func (d *Detector) stallTimeout() time.Duration {
+	return max(d.cfg.ElectionTimeout*2/5, d.cfg.ReportInterval*3/2)
+}
+
 // updateLeaderStalled marks the leader as stalled if both its heartbeats and its replies to reports have stopped.
 // Missing heartbeats alone prove nothing, because this node does not process them while it waits for its own disk.
 func (d *Detector) updateLeaderStalled() {
 	r := d.host.Raft()
 	term := r.CurrentTerm()
-	limit := max(d.cfg.ElectionTimeout*2/5, d.cfg.ReportInterval*3/2)
+	limit := d.stallTimeout()
 	replied, ok := d.host.LastReportReply()
 	stalled := ok && time.Since(replied) >= limit && time.Since(r.LastContact()) >= limit
 	if !stalled {
