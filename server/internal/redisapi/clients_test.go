@@ -215,7 +215,7 @@ func (slowDisk) Info() store.SaveStatus { return store.SaveStatus{Flushes: 1, La
 func TestASlowFlushAndTheRateAreNoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c := startOnPipe(t, func(c *Config) { c.LatencyThreshold, c.Persist = time.Hour, slowDisk{} })
-		for range sampleEvery + 2 { // two samples make a rate
+		for range time.Second/maintenanceEvery + 2 { // two samples make a rate
 			c.expect("PING", "+PONG")
 			time.Sleep(maintenanceEvery)
 		}

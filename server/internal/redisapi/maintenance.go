@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
 
@@ -22,58 +23,80 @@ const (
 // clockTolerance is how far the decision clock may be ahead of the wall clock without a warning.
 const clockTolerance = 5 * time.Second
 
-// sampleEvery is the number of maintenance rounds between samples of the statistics. Ten rounds take one second.
-const sampleEvery = 10
+// idleMaintenanceEvery replaces maintenanceEvery while the node is idle. It must stay well below
+// introspect.ShortestPause.
+const idleMaintenanceEvery = 250 * time.Millisecond
+
+// activity is the same in two maintenance rounds only if the node was idle in between. No key expires on an idle node,
+// because the sweep uses the time of the latest decision.
+type activity struct {
+	commands       int64
+	latestDecision int64 // also advances on a follower that serves no commands
+	usedMemory     int64 // falls while the sweep frees keys
+}
 
 // runMaintenance is the goroutine for periodic work. It sweeps expired keys and monitors the clock and memory use.
 // It also records LATENCY events for slow sweeps, slow flushes and process pauses. A round that starts late
 // indicates a pause.
 func (s *Server) runMaintenance() {
-	ticker := time.NewTicker(maintenanceEvery)
-	defer ticker.Stop()
-	warned := false
-	var memory memoryWatch
-	ended := time.Now()
-	for round := 0; ; round++ {
+	var (
+		memory        memoryWatch
+		previous      activity
+		sampledSecond int64
+		warned        bool
+	)
+	for period := maintenanceEvery; ; {
+		wait := grid.Until(period)
+		due := time.Now().Add(wait)
 		select {
 		case <-s.stop:
 			return
-		case <-ticker.C:
+		case <-time.After(wait):
 		}
 		s.info.Pauses.Beat(introspect.Ticks())
 		begun := time.Now()
-		s.info.NoteEvent("pause", begun.Sub(ended)-maintenanceEvery)
-		worked := s.sweepExpiredKeys()
+		s.info.NoteEvent("pause", begun.Sub(due))
+		current := activity{commands: s.info.TotalCommands(), latestDecision: s.cfg.Keyspace.Latest(), usedMemory: s.cfg.Keyspace.UsedMemory()}
+		worked, busy := s.sweepExpiredKeys(current != previous)
 		s.info.NoteEvent("sweep", worked)
-		if round%sampleEvery == 0 {
+		previous, period = current, idleMaintenanceEvery
+		if busy {
+			period = maintenanceEvery
+		}
+		if begun.Unix() != sampledSecond {
+			sampledSecond = begun.Unix()
 			s.info.Sample()
 		}
 		warned = s.logClockOffset(warned)
 		memory.logIfFullOrRecovered(s.cfg.Log, begun, s.cfg.Keyspace.UsedMemory(), s.cfg.Keyspace.MaxMemory())
-		ended = time.Now()
 	}
 }
 
-// sweepExpiredKeys frees expired keys, such as buckets that have refilled. Between calls of Keyspace.Sweep it sleeps
-// for as long as it has worked (at most sweepRest), so that requests on the same CPU wait for one call instead of the
-// whole sweep. It returns the time spent in those calls.
-func (s *Server) sweepExpiredKeys() (worked time.Duration) {
+// sweepExpiredKeys frees expired keys, such as buckets that have refilled. It returns the time spent in calls of
+// Keyspace.Sweep, and whether the node is busy: it has been active since the last round, or those calls found work.
+//
+// A busy node sleeps between the calls for as long as it has worked (at most sweepRest), so that requests on the same
+// CPU wait for one call instead of the whole sweep. On an idle node, waking again would cost more than the sweep.
+func (s *Server) sweepExpiredKeys(active bool) (worked time.Duration, busy bool) {
+	busy = active
 	var unrested time.Duration
 	deadline := time.Now().Add(maintenanceEvery / 2) // short sleeps overshoot, and must not delay the next round
 	for callsLeft := sweepCalls; callsLeft > 0 && worked < sweepFor && time.Now().Before(deadline); {
-		if unrested >= sweepSlice {
+		if busy && unrested >= sweepSlice {
 			time.Sleep(min(unrested, sweepRest))
 			unrested = 0
 		}
 		begun := time.Now()
-		if !s.cfg.Keyspace.Sweep(sweepSteps) {
+		if s.cfg.Keyspace.Sweep(sweepSteps) {
+			busy = true
+		} else {
 			callsLeft--
 		}
 		took := time.Since(begun)
 		worked += took
 		unrested += took
 	}
-	return worked
+	return worked, busy
 }
 
 // logClockOffset logs once when the wall clock falls more than clockTolerance behind the decision clock, and once

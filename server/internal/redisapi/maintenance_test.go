@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
@@ -37,4 +39,34 @@ func TestAClockThatWasSetBackIsReportedOnce(t *testing.T) {
 	if got := strings.Count(log.String(), "has caught up"); warned || got != 1 {
 		t.Errorf("its end is reported %d times:\n%s", got, &log)
 	}
+}
+
+func TestMaintenanceSlowsDownOnlyWhileIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t, nil)
+		var rounds atomic.Int64
+		s.info.ClockAhead = func() time.Duration { // called once in each round
+			rounds.Add(1)
+			return 0
+		}
+		s.running.Go(s.runMaintenance)
+		t.Cleanup(func() { _ = s.Shutdown(t.Context()) })
+		expectPeriod := func(state string, want time.Duration, act func()) {
+			for range 2 { // the first second changes the pace
+				rounds.Store(0)
+				for range 50 {
+					act()
+					time.Sleep(time.Second / 50)
+				}
+				synctest.Wait()
+			}
+			if got := rounds.Load(); got != int64(time.Second/want) {
+				t.Errorf("%s: %d rounds in a second, want one every %v", state, got, want)
+			}
+		}
+		expectPeriod("idle", idleMaintenanceEvery, func() {})
+		expectPeriod("serving commands", maintenanceEvery, func() { s.info.AddCommands(1) })
+		expectPeriod("idle again", idleMaintenanceEvery, func() {})
+		expectPeriod("applying decisions", maintenanceEvery, func() { s.cfg.Keyspace.Advance(time.Now().UnixNano()) })
+	})
 }
