@@ -63,6 +63,9 @@ func equalsKeyword[W string | []byte](arg W, name string) bool {
 	if len(arg) != len(name) {
 		return false
 	}
+	if string(arg) == name { // clients send upper case, and this compares whole words instead of bytes
+		return true
+	}
 	for i := range len(name) {
 		if arg[i]&^0x20 != name[i] {
 			return false
