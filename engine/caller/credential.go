@@ -2,7 +2,7 @@ package caller
 
 import (
 	"bytes"
-	"encoding/hex"
+	"encoding/binary"
 	"strconv"
 	"unsafe"
 
@@ -66,5 +66,21 @@ const HashMarker = "(sha256)"
 // AppendHash appends "(sha256)=" and the hash of value in hexadecimal.
 func AppendHash(key []byte, value string) []byte {
 	sum := digest.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // unsafe avoids the copy that []byte(value) would make
-	return hex.AppendEncode(append(key, HashMarker+"="...), sum[:])
+	key = append(key, HashMarker+"="...)
+	for i := 0; i < len(sum); i += 4 {
+		key = binary.BigEndian.AppendUint64(key, hexDigits(binary.BigEndian.Uint32(sum[i:])))
+	}
+	return key
+}
+
+// hexDigits returns the eight lower-case hexadecimal digits of n, one in each byte. It converts all digits at once
+// (SWAR), because every check that is keyed by a credential needs 64 of them.
+func hexDigits(n uint32) uint64 {
+	const eachByte = 0x01010101_01010101
+	nibbles := uint64(n)
+	nibbles = (nibbles | nibbles<<16) & 0x0000ffff_0000ffff
+	nibbles = (nibbles | nibbles<<8) & 0x00ff00ff_00ff00ff
+	nibbles = (nibbles | nibbles<<4) & 0x0f0f0f0f_0f0f0f0f
+	isLetter := (nibbles + 6*eachByte) >> 4 & eachByte // adding 6 carries into the high nibble from 10 upwards
+	return nibbles + '0'*eachByte + isLetter*('a'-'0'-10)
 }
