@@ -86,7 +86,13 @@ func (st *State) Start() (*Flusher, error) {
 func (f *Flusher) run() {
 	defer close(f.done)
 	defer f.shutdown()
-	tick, check := f.nextFlush(), f.nextJournalCheck()
+	tick := f.st.o.tick
+	if tick == nil {
+		t := time.NewTicker(f.st.o.Interval) // off the grid, so that servers that share a disk do not all flush at once
+		defer t.Stop()
+		tick = t.C
+	}
+	check := f.nextJournalCheck()
 	rest := time.NewTimer(0)
 	defer rest.Stop()
 	for {
@@ -105,7 +111,6 @@ func (f *Flusher) run() {
 		select {
 		case <-f.stop: // the next round ends the loop
 		case <-tick:
-			tick = f.nextFlush() // before the flush, so that the next one follows a slow flush at once
 			_ = f.flush(durable.Pause)
 		case <-f.wake:
 			_ = f.flush(nil)
@@ -124,14 +129,6 @@ func (f *Flusher) run() {
 			rest.Reset(min(time.Since(begin), maxDumpPause))
 		}
 	}
-}
-
-// nextFlush returns a channel that fires when the next periodic flush is due.
-func (f *Flusher) nextFlush() <-chan time.Time {
-	if f.st.o.tick != nil {
-		return f.st.o.tick
-	}
-	return grid.After(f.st.o.Interval)
 }
 
 // nextJournalCheck returns a channel that fires when the journal is due for a check, or nil if there is no journal.
