@@ -5,6 +5,7 @@ package compat
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ func TestUpgrade(t *testing.T) {
 	parallel(t, "rolling", testRolling)
 	parallel(t, "failover", testFailover)
 	parallel(t, "joining", testJoining)
+	parallel(t, "five under load", testFiveUnderLoad)
 }
 
 func testRolling(t *testing.T) {
@@ -74,6 +76,41 @@ func testFailover(t *testing.T) {
 	testnet.Eventually(t, "two upgraded nodes elect without the election timeout", func() bool {
 		return strings.Contains(d[1].log()+d[2].log(), "a quorum has lost the leader")
 	})
+}
+
+// testFiveUnderLoad gives a leader of each build followers of both builds. The current leader paces some of them, and
+// loses two at a time, so that a commit needs each follower once.
+func testFiveUnderLoad(t *testing.T) {
+	d := newClusterOf(t, 5).start(newest)
+	testnet.Eventually(t, "all nodes vote", func() bool { return d[0].info()["raft_voters"] == "5" })
+	d.lead(d[0])
+	l := newLoad(d[0])
+	crash := func(leader *node, victims ...*node) {
+		d.lead(leader)
+		survivors := slices.DeleteFunc(slices.Clone(d), func(n *node) bool { return slices.Contains(victims, n) })
+		l.during(fmt.Sprintf("%v leads, and %v crash", leader, victims), survivors, slices.Contains(victims, leader), func() {
+			for _, n := range victims {
+				n.kill()
+			}
+			testnet.Eventually(t, "the survivors decide", func() bool {
+				return !slices.ContainsFunc(survivors, func(n *node) bool {
+					_, err := n.try("INCR failovers")
+					return err != nil
+				})
+			})
+		})
+		for _, n := range victims {
+			n.start(n.build)
+		}
+		d.awaitConvergence()
+	}
+	for _, n := range d[2:] {
+		d.replace(n, current)
+	}
+	crash(d[0], d[0], d[1])
+	crash(d[4], d[0], d[1])
+	crash(d[4], d[2], d[3])
+	crash(d[4], d[4], d[3])
 }
 
 // testJoining adds empty nodes to a release. Its state comes from a backup, so they need its snapshot.

@@ -130,12 +130,17 @@ func newStrict(t *testing.T) deployment {
 	return deployment{newNode(t, "strict", "--durability", "strict", "--decision-timeout", "10s")}
 }
 
-func newCluster(t *testing.T) (d deployment) {
-	join := []string{testnet.Addr(t), testnet.Addr(t), testnet.Addr(t)}
+func newCluster(t *testing.T) deployment { return newClusterOf(t, 3) }
+
+func newClusterOf(t *testing.T, size int) (d deployment) {
+	var join []string
+	for range size {
+		join = append(join, testnet.Addr(t))
+	}
 	for i, addr := range join {
 		name := fmt.Sprint("n", i+1)
 		d = append(d, newNode(t, name, "--node-id", name, "--raft-addr", addr, "--join", strings.Join(join, ","),
-			"--bootstrap-expect", "3", "--decision-timeout", "10s"))
+			"--bootstrap-expect", fmt.Sprint(size), "--decision-timeout", "10s"))
 	}
 	return d
 }
