@@ -39,6 +39,7 @@
 //	state       the replicated state machine, and the formats of entries and snapshots
 //	port        connections between nodes
 //	rpc         the kinds of calls, and their errors
+//	pacing      delays the leader's requests that no commit waits for
 //	peer        probes: which node is at an address
 //	identity    a node's ID and marks in the stable store
 //	failover    the failure detector, which starts an election when the leader is lost
@@ -56,6 +57,8 @@
 //   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip
 //     (log_deferredsync.go). Changes of the members, barriers and all entries of a bbolt log are synced before they are
 //     sent.
+//   - An entry of plain usage goes at once only to the fastest majority, and to the other followers in batches
+//     (raft_pacing_wiring.go).
 //   - For denials the leader only confirms its leadership, and appends at most one entry a second to advance the time.
 //     It does not rely on Raft's VerifyLeader, which also counts responses to requests from before the batch arrived.
 //   - A round ends after 10 ms, and the rest goes into the next entry in a fair order (write_fairness.go), so that one client
@@ -123,6 +126,8 @@
 //	maintainMembership        promotes non-voters and removes departed nodes
 //	progress.watchForStall    resigns if nothing is committed
 //
+// The periodic ones wake together (internal/grid), so a wait may be shorter than its period.
+//
 // runJoinLoop runs until the node is a member, and splitBrain.Run checks for a split brain from the start. Slow
 // reads and slow responses to peers get a goroutine each. Raft, the transport and the shard coordinator have their
 // own.
@@ -138,6 +143,7 @@
 //	mu             the known leader and the queued batches   memberWait.mu, writeTimer.mu
 //	failover.mu    this node's ballot in a poll              elections.mu
 //	elections.mu   the times of this node's votes            reloading
+//	pacer.mu       the delayed requests                      nothing
 //	reloading      Raft's reloadable settings                nothing
 //	changing       one change of the members at a time       nothing
 package cluster

@@ -123,6 +123,7 @@ func (g *Group) serveAsLeader(ctx context.Context) error {
 	g.updateRoute()
 	g.log.Info("this node is the leader", "term", term)
 	serving, cancel := context.WithCancel(ctx)
+	g.pacer.Start(serving)
 	g.readers.Go(func() { g.maintainMembership(serving) })
 	if g.siblings != nil {
 		g.readers.Go(func() { g.shards.Lead(serving) })

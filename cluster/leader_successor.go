@@ -2,15 +2,18 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 // Every decision waits for the leader's disk, so a transfer without a named target goes to the voter that stores
 // entries fastest. The leader times each follower's appends itself, round trip included. The length of a log only
-// breaks a tie, because a healthy follower may lack the newest entry at any instant, and gets it within a round trip.
+// breaks a tie, because a healthy follower may lack the newest entries at any instant, and gets them within a round trip.
 
 // equalDelay is the difference up to which two followers count as equally fast.
 const equalDelay = 5 * time.Millisecond
@@ -39,8 +42,24 @@ func (g *Group) chooseBestSuccessor(members []raft.Server, isCaughtUp func(ack) 
 	if isCaughtUp != nil {
 		candidates = preferCandidates(candidates, func(c candidate) bool { return isCaughtUp(c.ack) })
 	}
-	// Raft sends an idle follower a request at least every two commit timeouts.
-	return chooseFastest(candidates, 2*g.commitTimeout()).Server, nil
+	return chooseFastest(candidates, g.requestInterval()).Server, nil
+}
+
+// requestInterval returns the longest time between two of Raft's requests to an idle follower, without pacing.
+func (g *Group) requestInterval() time.Duration { return 2 * g.commitTimeout() }
+
+// awaitRecentAcks gives the voters one requestInterval to respond after pacing was suspended. Until they have, a frozen
+// follower cannot be told from a follower that was sent nothing.
+func (g *Group) awaitRecentAcks(ctx context.Context) {
+	interval := g.requestInterval()
+	isAwaited := func(id raft.ServerID) bool {
+		a := g.acks.lastAck(id)
+		return id != g.id && !a.unreachable && time.Since(a.caughtUp) > interval
+	}
+	end := time.Now().Add(interval)
+	for ctx.Err() == nil && time.Now().Before(end) && slices.ContainsFunc(peer.Voters(g.latestConfiguration()), isAwaited) {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // preferCandidates returns the candidates that pass a test, or all of them if none does.

@@ -32,6 +32,10 @@ func (g *Group) HandOver(ctx context.Context) {
 // successor catches up, and a second, overlapping transfer can make Raft reject writes permanently (hashicorp/raft
 // issue 696).
 func (g *Group) transferLeadership(ctx context.Context, node string) error {
+	defer g.pacer.Suspend()()
+	if node == "" {
+		g.awaitRecentAcks(ctx)
+	}
 	// Check the successor's lag before pausing the proposer, so that naming a lagging node does not delay requests.
 	near := func(a ack) bool { return !g.isCatchingUp(a) && a.match+promoteWithin >= g.raft.LastIndex() }
 	if to, err := g.awaitSuccessor(ctx, node, near); err != nil || to.ID == g.id {
@@ -47,6 +51,7 @@ func (g *Group) transferLeadership(ctx context.Context, node string) error {
 
 // transferWhilePaused is the part of transferLeadership during which the proposer must not run.
 func (g *Group) transferWhilePaused(ctx context.Context, node string) error {
+	defer g.pacer.Suspend()()
 	to, err := g.awaitSuccessor(ctx, node, func(a ack) bool { return a.match == g.raft.LastIndex() })
 	if err != nil {
 		return err

@@ -176,6 +176,8 @@ func (r *reconciler) membersWithSameList(list []string, config raft.Configuratio
 // handOverLeadership transfers leadership to a listed member, which will then remove this node. It tries the fastest
 // member first.
 func (r *reconciler) handOverLeadership(ctx context.Context, config raft.Configuration, surplus []raft.Server) (err error) {
+	defer r.g.pacer.Suspend()()
+	r.g.awaitRecentAcks(ctx)
 	untried := slices.DeleteFunc(slices.Clone(config.Servers), func(s raft.Server) bool { return slices.Contains(surplus, s) })
 	for {
 		to, noSuccessor := r.g.chooseBestSuccessor(untried, nil)

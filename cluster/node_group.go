@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/failover"
+	"github.com/stint-dev/stint/cluster/internal/pacing"
 	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/splitbrain"
 	"github.com/stint-dev/stint/cluster/internal/state"
@@ -28,6 +29,7 @@ type Group struct {
 	disk       *watchedLog
 	deferred   *deferredLog // wraps disk, and is the log store that Raft uses
 	trans      *transport
+	pacer      *pacing.Pacer
 	calls      Calls                 // nil: this node has no Raft port
 	acceptRaft func()                // makes the port accept connections for Raft; nil: there is no port
 	drainCalls func(context.Context) // see port.Drain; nil: there is no port

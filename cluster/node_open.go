@@ -50,6 +50,7 @@ func Open(cfg Config) (g *Group, err error) {
 		steps:        make(chan shardStep),
 	}
 	g.acks = newAckTracker(g.appendBudget())
+	g.pacer = newPacer(g)
 	if cfg.Peers != nil {
 		cfg.Peers.g = g
 	}

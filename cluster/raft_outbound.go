@@ -3,7 +3,6 @@ package cluster
 import (
 	"errors"
 	"io"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,6 +27,7 @@ type baseTransport interface {
 //   - Incoming requests reach Raft through the inbox.
 //   - A deposed leader replicates nothing: see checkMayReplicate.
 //   - A restarted peer is reconnected without backoff: see retryOnStaleConn and awaitPeer.
+//   - Requests that no commit waits for are delayed: see package pacing.
 type transport struct {
 	baseTransport
 	g     *Group
@@ -115,6 +115,9 @@ func retryOnStaleConn(send func() error) error {
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(args) {
+		t.g.pacer.HoldHeartbeat(id)
+	}
 	t.g.deferred.capCommitIndex(args)
 	err := t.appendInParts(id, target, args, resp)
 	if err != nil && !isHeartbeat(args) {
@@ -194,83 +197,6 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 // followerLagAfter is how many committed entries a follower still lacks once it has accepted a request.
 func followerLagAfter(r *raft.AppendEntriesRequest) uint64 {
 	return r.LeaderCommitIndex - min(r.LeaderCommitIndex, r.PrevLogEntry+uint64(len(r.Entries)))
-}
-
-// errFarBehind makes Raft leave pipeline mode. In that mode Raft sends only one request per new entry or commit
-// timeout, and requests cannot be split. Without a pipeline, Raft keeps sending until the follower has caught up.
-var errFarBehind = errors.New("the follower is far behind and catches up without a pipeline")
-
-func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if t.isMuted() {
-		return nil, errMuted
-	}
-	if t.g.isReady() && t.g.acks.lastAck(id).lastLog+farBehind < t.g.raft.LastIndex() {
-		return nil, raft.ErrPipelineReplicationNotSupported // Raft tries to open a pipeline again after its next request
-	}
-	in, err := t.baseTransport.AppendEntriesPipeline(id, target)
-	if err != nil {
-		return nil, err
-	}
-	p := &pipeline{AppendPipeline: in, t: t, id: id, out: make(chan raft.AppendFuture), done: make(chan struct{})}
-	go p.relayResponses()
-	return p, nil
-}
-
-// pipeline wraps a raft.AppendPipeline to record its responses. Pipelining is worth the wrapper: without it, a slow
-// response delays the follower's next entry, and commits are a few percent slower.
-type pipeline struct {
-	raft.AppendPipeline
-	t    *transport
-	id   raft.ServerID
-	out  chan raft.AppendFuture
-	done chan struct{}
-	once sync.Once
-}
-
-func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.t.checkMayReplicate(args.Term); err != nil {
-		return nil, err
-	}
-	if followerLagAfter(args) > farBehind || countEntriesThatFit(args.Entries, maxAppendBytes) < len(args.Entries) {
-		return nil, errFarBehind
-	}
-	p.t.g.deferred.capCommitIndex(args)
-	// The send time need not be recorded here. relayResponses uses the future's Start time, which Raft takes before
-	// sending the request.
-	return p.AppendPipeline.AppendEntries(args, resp)
-}
-
-func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.out }
-
-func (p *pipeline) Close() error {
-	p.once.Do(func() { close(p.done) })
-	return p.AppendPipeline.Close()
-}
-
-// relayResponses records each response and passes it on to Raft, until the pipeline is closed.
-func (p *pipeline) relayResponses() {
-	in := p.AppendPipeline.Consumer()
-	for {
-		select {
-		case f := <-in:
-			if f.Error() == nil {
-				p.t.recordResponse(p.id, f.Start(), f.Request(), f.Response())
-			}
-			select {
-			case p.out <- f:
-			case <-p.done:
-				return
-			}
-			if !f.Response().Success {
-				// Raft stops reading responses after a rejection. Close the pipeline, or Raft's next requests could
-				// block forever.
-				_ = p.Close()
-				return
-			}
-		case <-p.done:
-			return
-		}
-	}
 }
 
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {

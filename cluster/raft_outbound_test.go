@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/pacing"
 )
 
 // Raft stops reading a pipeline at the first rejection, but may send more before it notices.
@@ -14,7 +16,7 @@ func TestARejectionNeverBlocksAPipeline(t *testing.T) {
 		_, leader := raft.NewInmemTransport("leader")
 		_, follower := raft.NewInmemTransport("follower")
 		leader.Connect("follower", follower)
-		trans := &transport{baseTransport: leader, g: &Group{disk: new(watchedLog), acks: newAckTracker(time.Second), deferred: new(deferredLog), healthy: t.Context()}}
+		trans := &transport{baseTransport: leader, g: &Group{disk: new(watchedLog), acks: newAckTracker(time.Second), deferred: new(deferredLog), pacer: pacing.New(pacing.Config{RepeatInterval: time.Second, Voters: func() []raft.ServerID { return nil }}), healthy: t.Context()}}
 		p, err := trans.AppendEntriesPipeline("follower", "follower")
 		if err != nil {
 			t.Fatal(err)

@@ -25,7 +25,7 @@ func (g *Group) startRaft() error {
 		}
 		conf.NoSnapshotRestoreOnStart = true
 	}
-	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.deferred, &g.elections, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
+	r, err := raft.NewRaft(conf, guardedState{g.state, g}, pacedLog{g.deferred, g.pacer}, &g.elections, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
 	if failure := g.failure(); failure != nil {
 		if err == nil {
 			_ = r.Shutdown().Error() // always nil

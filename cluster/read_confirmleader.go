@@ -31,6 +31,7 @@ func (g *Group) confirmLeadership(ctx context.Context, term uint64, since time.T
 			return false
 		}
 		if !asked {
+			g.pacer.WantHeartbeats()
 			// VerifyLeader is called only to trigger immediate heartbeats. Its result is ignored; see ackTracker.
 			g.raft.VerifyLeader()
 			asked = true

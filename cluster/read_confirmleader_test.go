@@ -24,6 +24,7 @@ func confirmsAlone(t *testing.T, bug seeded.Bug) (alone bool) {
 					s.link(i, j, false)
 				}
 			}
+			time.Sleep(time.Millisecond) // a request of the same virtual instant may have passed before the cut
 			// Raft itself notices after the lease of half a second.
 			alone = n.confirmLeadership(t.Context(), n.term.Load(), time.Now())
 			return

@@ -31,6 +31,7 @@ type proposer struct {
 	loggedTime  int64           // latest timestamp in the log (Unix ns), a lower bound for the next leader's clock
 	taken       []*pendingBatch // batches taken from the queue for this round
 	ran         []*pendingBatch // batches that have run in this round and await their reply
+	audited     bool            // a request of this round has made an audited change
 	fair        scheduler
 	targetBytes int // target size of the next entry; see adjustEntrySize
 	handover    slowDiskHandover
@@ -118,6 +119,7 @@ func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest 
 	defer func() {
 		clear(p.ran)
 		p.ran = p.ran[:0]
+		p.audited = false
 	}()
 	g.count.add(&g.count.Batches, len(p.ran))
 	switch {
@@ -212,6 +214,7 @@ func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64
 				break
 			}
 			pb.mayHaveWritten = p.writeCount() != writes
+			p.audited = p.audited || slices.ContainsFunc(pb.batch.Requests, func(r store.Request) bool { return r.Audited })
 			if !pb.mayHaveWritten && p.overlay.Decisions() > decisions {
 				g.denials.recordDenialHint(pb.batch, &p.slots)
 			}
@@ -330,9 +333,16 @@ func (p *proposer) commitEntry(data []byte, now int64) error {
 	// replies.
 	var f raft.ApplyFuture
 	begun := time.Now()
-	if err := g.awaitRaftCall(func() error { f = g.raft.Apply(data, enqueueTimeout); return f.Error() }); isNotApplied(err) {
+	g.pacer.BeginCommit(p.isUrgent(data))
+	err := g.awaitRaftCall(func() error {
+		f = g.raft.Apply(data, enqueueTimeout)
+		return f.Error()
+	})
+	g.pacer.EndCommit()
+	if isNotApplied(err) {
 		return errNotApplied
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	late := time.Since(begun) >= g.cfg.DecisionTimeout

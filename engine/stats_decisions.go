@@ -21,6 +21,9 @@ func (o *Overlay) policyCounts(p *Policy) *PolicyCounts { return o.counted.Of(p)
 
 func (o *Overlay) recordBanEvent(tx *Tx, p *Policy, key []byte) { o.counted.Ban(tx.db, key, p.Title()) }
 
+// StartsBans reports whether a key was banned since Begin.
+func (o *Overlay) StartsBans() bool { return len(o.counted.Bans) > 0 }
+
 // AddCounts adds the decisions since Begin to Stats, PolicyStats, Top and Refusals, and to the strike counts that
 // lead to bans. It also queues log events for new bans. Call it once, when the decisions are known to be valid.
 func (o *Overlay) AddCounts() {

@@ -29,8 +29,8 @@ type Request struct {
 	// as a whole.
 	Atomic bool
 
-	// Audited is set by a single node's store if the request has made an audited change, also in a script or a
-	// transaction.
+	// Audited is set on the node that runs the request, if the request has made an audited change, also in a script or
+	// a transaction.
 	Audited bool
 
 	Caller *Caller // nil if the command does not need to know its caller

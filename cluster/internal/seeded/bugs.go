@@ -34,6 +34,7 @@ const (
 	AppendDeadline   Bug = "appenddeadline"   // an append ends after a fixed time, although its bytes are arriving
 	FixedElection    Bug = "fixedelection"    // an election gets no more time after slow votes
 	NoHandover       Bug = "nohandover"       // a leader keeps leading although only its own disk is too slow
+	NoSpareRelease   Bug = "nosparerelease"   // a spare follower never gets its next batch
 
 	// Each of these bugs disables one of the four safeguards of package cluster's deferredLog.
 	NoApplyWait  Bug = "noapplywait"  // a leader applies an entry that is not on its disk yet

@@ -47,6 +47,9 @@ func AppendEntry(dst []byte, kind Kind, term, n uint64, time int64) []byte {
 	return binary.AppendUvarint(dst, uint64(time))
 }
 
+// KindOf returns the kind of an entry that AppendEntry has begun.
+func KindOf(data []byte) Kind { return Kind(data[1]) }
+
 // parseEntry reads an entry. Its payload shares b's memory.
 func parseEntry(b []byte) (e entry, err error) {
 	if len(b) < 2 {

@@ -40,6 +40,7 @@ var seededBugs = []seededBug{
 	{"appenddeadline", electionRuns, 8, "for good: write", []invariant{quorumStuck}},
 	{"fixedelection", electionRuns, 135, "for good: a sync takes", []invariant{unexplained, quorumStuck}},
 	{"nohandover", electionRuns, 12, "for good: a sync takes", []invariant{quorumStuck}},
+	{"nosparerelease", electionRuns, 1, "for good", []invariant{quorumStuck}},
 }
 
 // TestSeededBugsAreFound shows that the invariants find what they are there for. Each seed passes without its bug.

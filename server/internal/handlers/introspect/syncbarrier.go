@@ -34,17 +34,22 @@ type SyncBarrier struct {
 	waiters sync.Pool // holds *waiter
 }
 
-// NewSyncBarrier returns a Barrier, and makes the audited store commands of table mark their requests, also from within
-// transactions and scripts. table must not be in use yet. failed is called for error replies, as in
+// NewSyncBarrier returns a Barrier, and calls MarkAuditedRequests. failed is called for error replies, as in
 // command.Executor.
 func NewSyncBarrier(table *command.Table, disk Disk, failed func(cmd int32, reply []byte)) *SyncBarrier {
+	MarkAuditedRequests(table)
+	return &SyncBarrier{disk: disk, failed: failed, waiters: sync.Pool{New: newSyncWaiter}}
+}
+
+// MarkAuditedRequests makes the audited store commands of table set store.Request.Audited, also from within
+// transactions and scripts. table must not be in use yet.
+func MarkAuditedRequests(table *command.Table) {
 	for _, cmd := range table.All {
 		isCheck := cmd.Policies != nil // ENFORCE is audited for its permissions, but must keep its decision
 		if cmd.Store() && audit.May(cmd) && !isCheck {
 			markAuditedCalls(cmd)
 		}
 	}
-	return &SyncBarrier{disk: disk, failed: failed, waiters: sync.Pool{New: newSyncWaiter}}
 }
 
 // markAuditedCalls marks each successful call that gets an audit line. That includes a call without effect, such as
