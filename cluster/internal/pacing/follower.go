@@ -46,8 +46,7 @@ func (f *Follower) Close() {
 // would send such a request every one or two commit timeouts.
 //
 // The request is sent in either case. Repeats show that the pipeline works and that the follower has caught up. And a
-// follower responds to nothing while it syncs, so the response that precedes an entry gives a slow sync the whole of
-// the leader's lease.
+// follower is silent while it syncs, so its response to the repeat renews the leader's lease just before the entry.
 func (f *Follower) HoldRepeat(req *raft.AppendEntriesRequest) {
 	commit := req.LeaderCommitIndex
 	if len(req.Entries) > 0 || commit != req.PrevLogEntry {
