@@ -19,8 +19,8 @@ type seededBug struct {
 var seededBugs = []seededBug{
 	{"earlydrop", systemRuns, 2, "delay traffic", []invariant{lost, exceeded}},
 	{"earlyreply", systemRuns, 14, "hold back responses", []invariant{lost, exceeded}},
-	{"verifyleader", systemRuns, 401, "the callers pause", []invariant{lost}},
-	{"noapplywait", systemRuns, 13, "a sync takes", []invariant{lost, exceeded}},
+	{"verifyleader", systemRuns, 1647, "the callers pause", []invariant{lost}},
+	{"noapplywait", systemRuns, 165, "a sync takes", []invariant{lost, exceeded}},
 	{"nolease", systemRuns, 242, "depose it while it denies", []invariant{lost}},
 	{"noseal", systemRuns, 1, "[SHARDS", []invariant{lost, exceeded}},
 	{"noclockwait", systemRuns, 1, "[SHARDS", []invariant{backwards}},
@@ -40,7 +40,7 @@ var seededBugs = []seededBug{
 	{"appenddeadline", electionRuns, 8, "for good: write", []invariant{quorumStuck}},
 	{"fixedelection", electionRuns, 135, "for good: a sync takes", []invariant{unexplained, quorumStuck}},
 	{"nohandover", electionRuns, 12, "for good: a sync takes", []invariant{quorumStuck}},
-	{"nosparerelease", electionRuns, 1, "for good", []invariant{quorumStuck}},
+	{"nosparerelease", electionRuns, 2, "for good", []invariant{quorumStuck}},
 }
 
 // TestSeededBugsAreFound shows that the invariants find what they are there for. Each seed passes without its bug.
