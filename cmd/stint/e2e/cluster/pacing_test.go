@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/embedded"
 )
 
@@ -49,10 +50,11 @@ func TestOnlyPlainUsageReachesASpareLate(t *testing.T) {
 			sendCommandLines(c, leader, getBanned(key)...)
 		}
 
-		// measureLag returns how many of the leader's entries the spare lacks, after one round trip and two syncs.
+		// measureLag returns how many of the leader's entries the spare lacks, after a round trip and three syncs: of
+		// the batch that had gathered, of the change, and of the empty entry that follows a policy's change.
 		measureLag := func(field string) int64 {
 			want := raftInfo(leader).Int("last_log_index")
-			time.Sleep(2 * spareSync)
+			time.Sleep(2*testnet.Latency + 3*spareSync)
 			return want - raftInfo(spare).Int(field)
 		}
 		sendUsage := func() {
