@@ -26,8 +26,8 @@ var (
 // twoLimitsConns can be divided evenly among three nodes.
 const twoLimitsConns = 51
 
-// planTwoLimits plans the table that compares the CPU time of the API guide's CHECK on one node with that of one
-// script for the same limits, at equal durability.
+// planTwoLimits plans the table that compares the API guide's CHECK on one node with one script for the same limits,
+// by CPU time at equal durability.
 func (r *benchRun) planTwoLimits(p program) tablePlan {
 	subjects := []subject{
 		{name: "stint", deployment: p.newDeployment("interval", 1), request: twoLimitsCheck},

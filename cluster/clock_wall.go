@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // Absolute times and calendars follow the wall clock of a majority of the voters. A minority cannot move that clock,
@@ -101,7 +101,7 @@ func (c *clusterClock) watchWallClocks(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-grid.After(wallCheckInterval):
+		case <-time.After(grid.Until(time.Now(), wallCheckInterval)):
 		}
 		config := c.host.latestConfiguration()
 		samples := c.sampleVoters(ctx, config, len(config.Servers))

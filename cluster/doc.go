@@ -126,7 +126,7 @@
 //	maintainMembership        promotes non-voters and removes departed nodes
 //	progress.watchForStall    resigns if nothing is committed
 //
-// The periodic ones wake together (internal/grid), so a wait may be shorter than its period.
+// The periodic ones wake together (engine/grid), so a wait may be shorter than its period.
 //
 // runJoinLoop runs until the node is a member, and splitBrain.Run checks for a split brain from the start. Slow
 // reads and slow responses to peers get a goroutine each. Raft, the transport and the shard coordinator have their

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // Raft keeps a leader as long as its heartbeats succeed, even if it cannot commit. That happens if a leadership
@@ -79,7 +79,7 @@ func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-grid.After(g.cfg.ElectionTimeout / 4):
+		case <-time.After(grid.Until(time.Now(), g.cfg.ElectionTimeout/4)):
 		}
 		now, commit, step := time.Now(), g.raft.CommitIndex(), p.countSteps(g)
 		round := p.rounds.Load()

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // A new node joins as a non-voter and replicates the state. The leader promotes it once it has stayed within
@@ -88,7 +88,7 @@ func (g *Group) maintainMembership(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-grid.After(maintainInterval):
+		case <-time.After(grid.Until(time.Now(), maintainInterval)):
 		}
 		if s, err := g.findMember(string(g.id)); err == nil {
 			_ = g.updateMemberAddress(ctx, s, g.addr())

@@ -12,7 +12,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // Four times a second, each follower reports its addresses to the leader, which replies with the health of the
@@ -63,7 +63,7 @@ type leaderReply struct {
 // runReportLoop is the goroutine that reports to the leader, or probes for peers if there is no leader. It also
 // persists the peers' IP hints.
 func (g *Group) runReportLoop() {
-	tick := grid.After(reportInterval)
+	tick := time.After(grid.Until(time.Now(), reportInterval))
 	var stored storedIPHints
 	stored.load(g)
 	defer stored.save(g)
@@ -72,7 +72,7 @@ func (g *Group) runReportLoop() {
 		case <-g.ctx.Done():
 			return
 		case <-tick:
-			tick = grid.After(reportInterval) // before the round, so that a report follows a slow search for peers at once
+			tick = time.After(grid.Until(time.Now(), reportInterval)) // before the round, so that a report follows a slow search for peers at once
 		}
 		g.mu.Lock()
 		r, leaderless := g.route, g.leaderlessSince

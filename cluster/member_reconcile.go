@@ -13,7 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 const (
@@ -44,7 +44,7 @@ func (r *reconciler) run() {
 		select {
 		case <-r.g.ctx.Done():
 			return
-		case <-grid.After(reportInterval):
+		case <-time.After(grid.Until(time.Now(), reportInterval)):
 		}
 		if list := r.g.cfg.Port.declaredMembers(); list != nil {
 			ctx, cancel := context.WithTimeout(r.g.ctx, adminTimeout)

@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 func removedNodeReason(node, addr string) string {
@@ -36,7 +37,7 @@ func (m *removalWatch) watch(g *Group) {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-grid.After(reportInterval):
+		case <-time.After(grid.Until(time.Now(), reportInterval)):
 		}
 		r, was := g.leader(), m.removed.Load()
 		if r != (leaderRoute{}) && !was && g.problem.Load() == nil { // g.problem is set if the leader rejects this node's report

@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/internal/grid"
 )
 
 // A sync or a snapshot blocks Raft's main loop, so to Raft a node that waits for either looks like a broken network.
@@ -120,7 +120,7 @@ func (w *waitTracker) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-grid.After(waitInterval):
+		case <-time.After(grid.Until(time.Now(), waitInterval)):
 		}
 		members := map[raft.ServerID]*memberWait{}
 		for _, s := range g.latestConfiguration().Servers {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // After a snapshot, a tail of the log is kept so that returning followers can catch up. minTrailingLogs and
@@ -49,7 +49,7 @@ func (g *Group) takeSnapshots() {
 		select {
 		case <-g.ctx.Done():
 			return
-		case now := <-grid.After(snapshotCheckInterval):
+		case now := <-time.After(grid.Until(time.Now(), snapshotCheckInterval)):
 			due := g.snapshot.wanted.Swap(false) || g.cfg.Log.Bytes() >= g.snapshotThreshold()
 			if !due || now.Before(pause) {
 				continue

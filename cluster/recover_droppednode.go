@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // recoveryWatch detects that another voter has run a quorum recovery that dropped this node. This prevents a split
@@ -50,7 +51,7 @@ func (s *recoveryWatch) watch(g *Group, calls port.Foreign) {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-grid.After(g.cfg.ElectionTimeout):
+		case <-time.After(grid.Until(time.Now(), g.cfg.ElectionTimeout)):
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
@@ -136,7 +136,7 @@ func (f *Flusher) nextJournalCheck() <-chan time.Time {
 	if f.st.o.check != nil || !f.st.o.Journal {
 		return f.st.o.check
 	}
-	return grid.After(journalCheck)
+	return time.After(grid.Until(time.Now(), journalCheck))
 }
 
 // isStopping reports whether Close was called.

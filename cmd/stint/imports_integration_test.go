@@ -73,14 +73,13 @@ func layerOf(path string) string {
 // so that an HTTP caller is told the same by a Go program as by a gateway that asks the server.
 func TestImportsPointOneWay(t *testing.T) {
 	allowed := map[string][]string{
-		"engine":   {"engine"},
-		"server":   {"server", "engine", "internal"},
-		"persist":  {"persist", "engine", "internal"},
-		"cluster":  {"cluster", "engine", "internal"},
-		"client":   {"client", "engine"},
-		"cmd":      {"cmd", "server", "persist", "cluster", "engine", "internal"},
-		"internal": {},
-		"bench":    {"bench"}, // it measures the server of any commit, from outside
+		"engine":  {"engine"},
+		"server":  {"server", "engine"},
+		"persist": {"persist", "engine"},
+		"cluster": {"cluster", "engine"},
+		"client":  {"client", "engine"},
+		"cmd":     {"cmd", "server", "persist", "cluster", "engine"},
+		"bench":   {"bench"}, // it measures the server of any commit, from outside
 	}
 	for _, p := range listPackages(t, "./...") {
 		from := layerOf(p.ImportPath)
@@ -209,13 +208,13 @@ var borders = map[string]string{
 	"persist/internal/raftlog":  "boltdb boltfile codec datadir durable fileerr",
 	"persist/internal/snapshot": "boltdb boltfile codec datadir durable fileerr",
 
-	"cluster/internal/port":       "seeded internal/grid",
+	"cluster/internal/port":       "seeded engine/grid",
 	"cluster/internal/seeded":     "",
 	"cluster/internal/rpc":        "engine/store",
 	"cluster/internal/identity":   "state",
 	"cluster/internal/peer":       "port rpc state",
-	"cluster/internal/failover":   "peer port rpc internal/grid",
-	"cluster/internal/splitbrain": "peer port state internal/grid",
+	"cluster/internal/failover":   "peer port rpc engine/grid",
+	"cluster/internal/splitbrain": "peer port state engine/grid",
 	"cluster/internal/recovery":   "failover identity peer port rpc",
 
 	"client/internal/reply": "engine/store",

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/memcap"
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/server/input"
 )
 
@@ -146,7 +146,7 @@ func (b *memoryBudget) logAttrs() []any {
 // waitReady succeeds, so the default --max-memory is recomputed until then.
 func (b *memoryBudget) watch(waitReady func(context.Context) error, stop <-chan struct{}) {
 	for ready := false; ; b.updateGoLimitAndWarn() {
-		tick := grid.After(memoryCheckInterval) // before waitReady, so that no pause follows its timeout
+		tick := time.After(grid.Until(time.Now(), memoryCheckInterval)) // before waitReady, so that no pause follows its timeout
 		if !ready {
 			ctx, cancel := context.WithTimeout(context.Background(), memoryCheckInterval)
 			ready = waitReady(ctx) == nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/cmd/stint/internal/tools"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/embedded"
 )
@@ -108,7 +108,7 @@ func waitForOtherMembers(ctx context.Context, node embedded.Config, detector *cl
 		select {
 		case <-ctx.Done():
 			return false
-		case <-grid.After(membersPollInterval):
+		case <-time.After(grid.Until(time.Now(), membersPollInterval)):
 		}
 		_, outvoted := detector.SecondLimiter()
 		grows, err := shouldRestartAsRaftNode(ctx, node, outvoted)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/gap"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // A gateway that fails open lets requests pass while a single server is down, and never reports them. So the server
@@ -46,7 +46,7 @@ func (s *Server) runHeartbeat() {
 		s.beat(s.wallTime())
 		asleep := time.Now() // monotonic, and after the write, so that neither a clock step nor a slow disk looks like a freeze
 		select {
-		case <-grid.After(pause):
+		case <-time.After(grid.Until(time.Now(), pause)):
 		case <-s.stopping:
 			return
 		}

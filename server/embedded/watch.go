@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // certificateCheckInterval is how often a running server checks whether its certificate is about to expire. One
@@ -30,7 +30,7 @@ func (s *Server) runPeriodicWarnings() {
 		select {
 		case now := <-certificate.C:
 			s.secrets.warnCertificateProblems(now, s.log)
-		case <-grid.After(policyCheckInterval):
+		case <-time.After(grid.Until(time.Now(), policyCheckInterval)):
 		case <-s.stopping:
 			return
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // Detector watches the leader from one node. Its methods are safe for concurrent use.
@@ -112,7 +112,7 @@ func (d *Detector) nextCheck() <-chan time.Time {
 	if !recorded || down || left <= 0 || d.LeaderStalled() {
 		return time.After(d.checkInterval())
 	}
-	return time.After(min(left, grid.Until(d.cfg.ReportInterval)))
+	return time.After(min(left, grid.Until(time.Now(), d.cfg.ReportInterval)))
 }
 
 // probeLeader probes the leader, and records it as down if it is not running, has restarted or has stepped down.

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/seeded"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // Follower paces one pipeline of appends. A follower without a pipeline is unreachable or far behind, and is not paced.
@@ -58,7 +58,7 @@ func (f *Follower) HoldRepeat(req *raft.AppendEntriesRequest) {
 	if f.speed.roundTrip > p.cfg.MaxHedgeDelay {
 		return // Raft's pause between heartbeats begins at a response, so repeats must fill the round trips
 	}
-	p.holdFor(grid.Until(p.cfg.RepeatInterval), func() bool { return !f.closed && f.told == commit && p.last == commit })
+	p.holdFor(grid.Until(time.Now(), p.cfg.RepeatInterval), func() bool { return !f.closed && f.told == commit && p.last == commit })
 }
 
 // NoteRequest must be called just before a request is sent.

@@ -3,8 +3,9 @@ package port
 import (
 	"net"
 	"sync"
+	"time"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // sendQueue buffers the outgoing frames of one connection.
@@ -53,7 +54,7 @@ func (o *sendQueue) wakeWriter() {
 // writeLoop writes the queued frames in batches, until the queue is closed or a write fails. While idle it sends
 // heartbeats. Otherwise the peer would consider this node dead when a reply is slow, as after a large request.
 func (o *sendQueue) writeLoop(c net.Conn) error {
-	beat := grid.After(HeartbeatInterval)
+	beat := time.After(grid.Until(time.Now(), HeartbeatInterval))
 	var spare []byte
 	for {
 		o.mu.Lock()
@@ -77,7 +78,7 @@ func (o *sendQueue) writeLoop(c net.Conn) error {
 		select {
 		case <-o.wake:
 		case <-beat:
-			beat = grid.After(HeartbeatInterval)
+			beat = time.After(grid.Until(time.Now(), HeartbeatInterval))
 			o.add(0, kindHeartbeat, nil)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/seeded"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // Raft's transport gives each request one deadline. That is too early for a large request on a slow link, or for a
@@ -54,7 +54,7 @@ func (p *Port) serveStream(c *conn) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-grid.After(p.o.StreamHeartbeat):
+		case <-time.After(grid.Until(time.Now(), p.o.StreamHeartbeat)):
 		}
 		kind := uint8(kindHeartbeat)
 		if s.received.Swap(false) {

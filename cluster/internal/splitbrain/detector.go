@@ -21,7 +21,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // SingleServerCluster is the placeholder cluster ID of a single server. Real cluster IDs are hexadecimal.
@@ -92,7 +92,7 @@ func (d *Detector) Run(ctx context.Context, p *port.Port, host Host, interval ti
 		select {
 		case <-ctx.Done():
 			return
-		case <-grid.After(interval):
+		case <-time.After(grid.Until(time.Now(), interval)):
 		}
 	}
 }

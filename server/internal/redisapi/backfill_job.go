@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/internal/grid"
 )
 
 const (
@@ -56,7 +56,7 @@ func (s *Server) backfillHistories() {
 	review := historyReview{state: b.state, update: b.update}
 	for warned := false; ; {
 		b.scheduleScan(s.info.Shards())
-		pause := grid.Until(backfillEvery)
+		pause := grid.Until(time.Now(), backfillEvery)
 		if b.databasesLeft > 0 {
 			pause = backfillEvery // the whole wait lets requests that still use the old policy finish
 		}

@@ -3,8 +3,8 @@ package redisapi
 import (
 	"time"
 
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
 
@@ -48,7 +48,7 @@ func (s *Server) watchExclusion(group exclusionReporter) {
 			return true
 		}
 	}
-	for was := store.Exclusion(""); wait(grid.Until(exclusionEvery)); {
+	for was := store.Exclusion(""); wait(grid.Until(time.Now(), exclusionEvery)); {
 		kind, reason := group.Excluded()
 		switch {
 		case kind == was:

@@ -3,7 +3,7 @@ package redisapi
 import (
 	"time"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // How often events are fetched from the engine for logging. The engine buffers only a few, so these intervals also
@@ -22,7 +22,7 @@ func (s *Server) logEngineEvents() {
 		select {
 		case <-s.stop:
 			stopped = true
-		case <-grid.After(bansEvery):
+		case <-time.After(grid.Until(time.Now(), bansEvery)):
 		}
 		s.logBans()
 		if time.Since(tooCostly) >= warningsEvery && s.logCostOverCapacity() {

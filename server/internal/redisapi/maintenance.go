@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
 
@@ -46,7 +46,7 @@ func (s *Server) runMaintenance() {
 		warned        bool
 	)
 	for period := maintenanceEvery; ; {
-		wait := grid.Until(period)
+		wait := grid.Until(time.Now(), period)
 		due := time.Now().Add(wait)
 		select {
 		case <-s.stop:

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/grid"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/internal/grid"
 	"github.com/stint-dev/stint/server/internal/command/billing"
 	"github.com/stint-dev/stint/server/internal/handlers/introspect"
 )
@@ -31,7 +31,7 @@ func (s *Server) settleReports() {
 		select {
 		case <-ctx.Done():
 			return
-		case <-grid.After(settleReportsEvery):
+		case <-time.After(grid.Until(time.Now(), settleReportsEvery)):
 		}
 	}
 }

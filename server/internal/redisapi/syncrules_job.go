@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // The interval at which the store is synchronized with the rules, and the retry delay after an error.
@@ -18,7 +18,7 @@ const (
 func (s *Server) syncRules() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })
-	for pause := grid.Until(syncEvery); ; {
+	for pause := grid.Until(time.Now(), syncEvery); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -26,7 +26,7 @@ func (s *Server) syncRules() {
 		}
 		pause = syncRetry
 		if s.syncRulesOnce(ctx) {
-			pause = grid.Until(syncEvery)
+			pause = grid.Until(time.Now(), syncEvery)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // A change is loaded at most pollInterval + settleTime after the last write.
@@ -44,7 +44,7 @@ func (f *File) Watch(ctx context.Context) {
 		f.poll(ctx)
 		f.unlock()
 		select {
-		case <-grid.After(pollInterval):
+		case <-time.After(grid.Until(time.Now(), pollInterval)):
 		case <-ctx.Done():
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // healthNames are the services that health checks may name. The last is what envoyproxy/ratelimit calls itself.
@@ -67,7 +67,7 @@ func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Heal
 			return status.Error(codes.Unavailable, "the server is stopping") // also reached when the client disconnects
 		}
 		select {
-		case <-grid.After(watchInterval):
+		case <-time.After(grid.Until(time.Now(), watchInterval)):
 		case <-ctx.Done():
 		}
 	}

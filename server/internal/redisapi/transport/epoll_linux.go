@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/stint-dev/stint/internal/grid"
+	"github.com/stint-dev/stint/engine/grid"
 )
 
 // Tuning constants for the event loops.
@@ -111,7 +111,7 @@ func (ls *eventLoops) start() bool {
 func (ls *eventLoops) runIdleSweeps() {
 	for {
 		select {
-		case now := <-grid.After(idleSweepInterval):
+		case now := <-time.After(grid.Until(time.Now(), idleSweepInterval)):
 			ls.postToAll(func(l *eventLoop) { l.sweepIdleConns(now, 0) })
 		case <-ls.s.done:
 			return

@@ -7,21 +7,17 @@
 //
 // Machines with synchronized clocks share the grid. A job with which a whole fleet of sidecars or clients calls one
 // server must stay off the grid, or all calls arrive at once.
+//
+// Applications should not import it: it is a part of the server. Like all of the engine, it has no clock of its own.
 package grid
 
 import "time"
 
-// Until returns the time until the next multiple of period, which must be positive. The result is in (0, period].
+// Until returns the time from now to the next multiple of period, which must be positive. The result is in (0, period].
 //
 // The phase comes from the wall clock, and not from the start of the process, so that a simulation in virtual time
 // replays exactly.
-func Until(period time.Duration) time.Duration { return untilNext(time.Now(), period) }
-
-// After returns a channel that fires once, at the next multiple of period. The wait itself is on the monotonic clock.
-// Each call allocates a timer, so a loop that also serves a busy channel should keep the result until it has fired.
-func After(period time.Duration) <-chan time.Time { return time.After(Until(period)) }
-
-func untilNext(now time.Time, period time.Duration) time.Duration {
+func Until(now time.Time, period time.Duration) time.Duration {
 	phase := time.Duration(now.UnixNano()) % period
 	if phase < 0 { // the clock is set to before 1970
 		phase += period

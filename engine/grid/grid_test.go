@@ -19,7 +19,7 @@ func TestWaitEndsAtTheNextMultiple(t *testing.T) {
 		{-1, 1},
 		{-quarter, quarter},
 	} {
-		if got := untilNext(time.Unix(0, int64(c.sinceEpoch)), quarter); got != c.want {
+		if got := Until(time.Unix(0, int64(c.sinceEpoch)), quarter); got != c.want {
 			t.Errorf("%v after the epoch: the wait is %v, want %v", c.sinceEpoch, got, c.want)
 		}
 	}
@@ -32,7 +32,7 @@ func TestJobsWakeTogether(t *testing.T) {
 			time.Sleep(start)
 			var woken []time.Duration
 			for range want {
-				woken = append(woken, (<-After(period)).Sub(origin))
+				woken = append(woken, (<-time.After(Until(time.Now(), period))).Sub(origin))
 				time.Sleep(work)
 			}
 			if !slices.Equal(woken, want) {
