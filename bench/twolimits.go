@@ -65,7 +65,7 @@ func (r *benchRun) measureTwoLimits(ctx context.Context, t *table, depth int, s 
 	if err := prepareSubject(ctx, t, s, on, manyKeys); err != nil {
 		return 0, err
 	}
-	j := job{request: s.request, loadShape: loadShape{conns: twoLimitsConns, depth: depth}, keys: manyKeys, duration: 20 * r.duration}
+	j := job{request: s.request, conns: twoLimitsConns, depth: depth, keys: manyKeys, duration: 20 * r.duration}
 	if s.request == twoLimitsCheck {
 		warmUp := j
 		warmUp.duration *= 4 // longer than the default TTL, so that receipts expire as fast as they are made

@@ -277,8 +277,7 @@ func (r *slotRequest) releaseSlot(ctx context.Context, check *slotCheck) {
 		c.releaseLocalLeases([]leaseName{check.leaseName})
 	}
 	if check.uncertain { // stateMaybeCharged sends SETTLE, which also rejects an attempt that is still in flight
-		s := settlement{policy: r.name.policy, name: check.key, lease: true, state: stateMaybeCharged}
-		s.id = check.id
+		s := settlement{policy: r.name.policy, name: check.key, lease: true, state: stateMaybeCharged, id: check.id}
 		s.expiry.latest = time.Now().Add(leaseWindow)
 		c.queue.add(&s)
 	}

@@ -105,7 +105,7 @@ func batchOf(lines ...string) *store.Batch {
 	b := &store.Batch{}
 	for _, l := range lines {
 		r := store.Request{Proto: 2}
-		for _, w := range strings.Fields(l) {
+		for w := range strings.FieldsSeq(l) {
 			r.Args = append(r.Args, []byte(w))
 		}
 		b.Requests = append(b.Requests, r)

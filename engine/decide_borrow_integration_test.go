@@ -17,8 +17,8 @@ import (
 // drawOnLoans draws a command on keys that may have loans. It returns its reply as text.
 func drawOnLoans(t *testing.T, rng *rand.Rand) func(*Tx) string {
 	key, n, mode := fmt.Append(nil, "api:", rng.IntN(3)), rng.Int64N(60), limit.Mode(rng.IntN(4))
-	q := Borrowing{ID: fmt.Append(nil, rng.IntN(14)), Want: n, TTL: rng.Int64N(3) * 200 * loanMs}
-	q.LoanTotals = LoanTotals{Used: rng.Int64N(3) * rng.Int64N(40), Back: rng.Int64N(2) * rng.Int64N(20), Refused: rng.Int64N(2) * rng.Int64N(9)}
+	q := Borrowing{ID: fmt.Append(nil, rng.IntN(14)), Want: n, TTL: rng.Int64N(3) * 200 * loanMs,
+		LoanTotals: LoanTotals{Used: rng.Int64N(3) * rng.Int64N(40), Back: rng.Int64N(2) * rng.Int64N(20), Refused: rng.Int64N(2) * rng.Int64N(9)}}
 	spec := []string{
 		"500 100/s", "500 100/s BAN 20 1s 300ms", "200 50/s BAN 20 1s 300ms SCALE 60", "500 100/s BORROW no", "500 100/s SHADOW",
 		"fixed-window 100 1s BAN 2 1s 300ms", "sliding-log 100 1s BAN 2 1s 300ms", "900 7/s BORROW 50ms",

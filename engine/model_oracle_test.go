@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"maps"
 	"math/big"
 	"slices"
 
@@ -31,9 +32,7 @@ func (h *holding) clone() *holding {
 	c.used = new(big.Rat).Set(h.used)
 	c.taken = slices.Clone(h.taken)
 	c.held = map[string]taking{}
-	for id, l := range h.held {
-		c.held[id] = l
-	}
+	maps.Copy(c.held, h.held)
 	return &c
 }
 

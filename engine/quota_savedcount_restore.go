@@ -169,8 +169,11 @@ func restoreSavedCount(tx *Tx, key []byte) {
 	if len(reader.findSavedCounts()) == 0 || !reader.findWithSavedCount(tx, key) {
 		return
 	}
-	q := request{replace: true, quota: &tx.scratch().quota}
-	q.Request = limit.Request{Kind: limit.KindCalendar, Limit: tx.v.Limit, Admit: view.Units(tx.v.Limit), Mode: limit.Force, CostFollows: true}
+	q := request{
+		replace: true,
+		quota:   &tx.scratch().quota,
+		Request: limit.Request{Kind: limit.KindCalendar, Limit: tx.v.Limit, Admit: view.Units(tx.v.Limit), Mode: limit.Force, CostFollows: true},
+	}
 	if p := tx.policyOfCounter(key); p != nil {
 		q.quota.loadCurrentPeriod(tx, p, key, limit.Consume)
 		q.quota.findCounter(true)

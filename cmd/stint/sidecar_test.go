@@ -24,8 +24,7 @@ func TestASidecarHasNoDirectoryAndNoEventLoops(t *testing.T) {
 		if strings.HasPrefix(line, "STINT_") {
 			p.Environ, p.Args = p.Args[:1], p.Args[1:]
 		}
-		c := serveOptions{}
-		c.Standalone = new(embedded.Standalone)
+		c := serveOptions{Standalone: new(embedded.Standalone)}
 		serve := newProgram(&c).Commands[0]
 		err := serve.Parse(p)
 		if err == nil {

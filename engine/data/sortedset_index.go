@@ -1,5 +1,7 @@
 package data
 
+import "slices"
+
 // A sorted set is ordered by score. A large set also has an index: a second copy of all rows, ordered by member. In
 // a small set, scanning for a member costs less than maintaining the index. The two thresholds differ (hysteresis),
 // so that a set whose size hovers around a threshold does not keep rebuilding its index.
@@ -27,8 +29,8 @@ func (v *Value) findMember(text []byte) (row Row, ok bool) {
 // latestMemberRow returns a slice that begins with the most recently written row of a member, or nil. A pending
 // change may since have removed that row.
 func (v *Value) latestMemberRow(text []byte) []byte {
-	for i := len(v.pending.changes) - 1; i >= 0; i-- {
-		if b := findMemberInPage(v.pending.changes[i].b, text); b != nil {
+	for _, change := range slices.Backward(v.pending.changes) {
+		if b := findMemberInPage(change.b, text); b != nil {
 			return b
 		}
 	}

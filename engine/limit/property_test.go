@@ -121,9 +121,7 @@ func (s *script) next(t *rapid.T) (request, int64) {
 		period / 2, period / 7, period, period - 1, min(period, MaxPeriod) * 2,
 		period - s.now%period, period - s.now%period - 1, -1, -second, -MaxTime,
 	}).Draw(t, "step")
-	if step > MaxTime-s.now {
-		step = MaxTime - s.now
-	}
+	step = min(step, MaxTime-s.now)
 	at := max(0, s.now+step)
 	s.now = max(s.now, at)
 	if r.refund && len(s.times) > 0 && rapid.Bool().Draw(t, "known") {

@@ -126,7 +126,7 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 			t.Run(row.holds+" with "+start, func(t *testing.T) {
 				testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 					dir := testnet.TempDir(t)
-					for _, name := range strings.Fields(row.holds) {
+					for name := range strings.FieldsSeq(row.holds) {
 						if err := os.CopyFS(dir, os.DirFS(made[name])); err != nil {
 							t.Fatal(err)
 						}

@@ -64,7 +64,7 @@ func TestWhy(t *testing.T) {
 		{"PING", "k", "", 0, ""},
 	} {
 		n := newNode(t)
-		for _, line := range strings.Split(x.commands, "\n") {
+		for line := range strings.SplitSeq(x.commands, "\n") {
 			n.do(line)
 		}
 		k := n.look(x.key)

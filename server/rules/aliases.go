@@ -113,8 +113,7 @@ func (r *aliasResolver) expandMergeKeys(n *yaml.Node) {
 		if value.Kind == yaml.SequenceNode {
 			sources = value.Content
 		}
-		for j := len(sources) - 1; j >= 0; j-- {
-			from := sources[j]
+		for _, from := range slices.Backward(sources) {
 			if from.Kind != yaml.MappingNode {
 				r.errorAt(key, "<< needs a mapping or a list of mappings, like \"<<: *defaults\"")
 				break

@@ -212,7 +212,7 @@ func TestFileSaysWhatCommandsSay(t *testing.T) {
 				line += rapid.SampledFrom([]string{"", " BORROW no", " BORROW 250ms", " BORROW 10m"}).Draw(t, "borrow")
 			}
 			var args [][]byte
-			for _, w := range strings.Fields(line) {
+			for w := range strings.FieldsSeq(line) {
 				args = append(args, []byte(w))
 			}
 			p, err := policy.Parse([]byte(name), args)

@@ -12,7 +12,7 @@ import (
 func TestWhichSideGoesOn(t *testing.T) {
 	// A letter is an address, and with the name of its cluster an ID.
 	servers := func(cluster, addrs string) (list []state.Server) {
-		for _, addr := range strings.Fields(addrs) {
+		for addr := range strings.FieldsSeq(addrs) {
 			list = append(list, state.Server{ID: addr + "." + cluster, Addr: addr})
 		}
 		return list

@@ -68,7 +68,7 @@ func TestDocumentedExamples(t *testing.T) {
 					}
 					expect(t, clock.Do("DEBUG", "CLOCK", fmt.Sprint(now.UnixNano())), "OK")
 					shown := call(m[2])
-					for _, field := range strings.Split(m[3], ", ") {
+					for field := range strings.SplitSeq(m[3], ", ") {
 						if field != "" && !slices.Contains(shown, field) {
 							t.Errorf("%s\nreplies\n%s", line, strings.Join(shown, "\n"))
 						}

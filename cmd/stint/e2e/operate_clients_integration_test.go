@@ -16,7 +16,7 @@ import (
 // fieldsOf reads a line of CLIENT LIST.
 func fieldsOf(line string) map[string]string {
 	fields := map[string]string{}
-	for _, f := range strings.Fields(line) {
+	for f := range strings.FieldsSeq(line) {
 		name, value, _ := strings.Cut(f, "=")
 		fields[name] = value
 	}

@@ -61,7 +61,7 @@ func TestShownCommandsDoWhatTheySay(t *testing.T) {
 
 // shown are the commands in an answer.
 func shown(text string) (all []string) {
-	for _, line := range strings.Split(text, "\n") {
+	for line := range strings.SplitSeq(text, "\n") {
 		if command, found := strings.CutPrefix(line, "  stint "); found {
 			all = append(all, "stint "+command)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-var someHead = Head{Mark: 300, Window: Window{Start: 1, End: 20}, Units: 5, Count: 1}
+var someHead = Head{Mark: 300, Start: 1, End: 20, Units: 5, Count: 1}
 
 func someAccount() *Account {
 	a := new(Account)
@@ -19,7 +19,7 @@ func someAccount() *Account {
 
 func keptAccount() *Account {
 	a, h := new(Account), someHead
-	h.Spending = Spending{Kept: 9, KeptCount: 2, Running: Running{Since: 3}, Last: EndedPeriod{Since: 0, End: 1, Spent: 4, Debt: 6}}
+	h.Spending = Spending{Kept: 9, KeptCount: 2, Since: 3, Last: EndedPeriod{Since: 0, End: 1, Spent: 4, Debt: 6}}
 	a.Change(&limit.Change{Data: h.AppendChange(nil, 0, &Entry{"back", -2, 31, true})})
 	a.Change(&limit.Change{Data: []byte("\x00\x02\x07")})
 	return a

@@ -54,9 +54,12 @@ func Decode(dst Counts, record []byte, now int64) Counts {
 		return dst
 	}
 	for n := 0; len(r.Rest) > 0 && n < maxCounts; n++ {
-		c := Count{In: readWindow(&r), Next: readWindow(&r)}
-		c.Allowance = r.Number(limit.MaxUnits)
-		c.Used = r.Number(maxUsed)
+		c := Count{
+			In:        readWindow(&r),
+			Next:      readWindow(&r),
+			Allowance: r.Number(limit.MaxUnits),
+			Used:      r.Number(maxUsed),
+		}
 		c.Covered = r.Number(c.Used)
 		c.Debt = r.Number(c.Used - c.Covered)
 		if !r.Bad && now < c.In.End {

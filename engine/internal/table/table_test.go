@@ -302,7 +302,7 @@ func TestScanFromAnyCursor(t *testing.T) {
 	}
 	var v limit.Value
 	end := uint64(len(tab.slab.pages)+1) << refBits
-	for c := uint64(0); c < end; c++ {
+	for c := range end {
 		next, done := tab.Scan(c, 1, func(key []byte, _ *limit.Value) {
 			if tab.Get(tab.hash(key), key, &v) == NoRef {
 				t.Fatalf("cursor %d shows %q", c, key)

@@ -76,7 +76,7 @@ var unknownHints = func() map[string]string {
 		"shutdown":          "SIGTERM stops the server and loses nothing: see docs/operate/configuration.md#signals",
 		"replicaof slaveof": "use --join to add a node to a cluster: see docs/operate/clusters.md",
 	} {
-		for _, name := range strings.Fields(names) {
+		for name := range strings.FieldsSeq(names) {
 			hints[name] = "(" + hint + ")"
 		}
 	}

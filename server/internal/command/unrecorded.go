@@ -56,9 +56,12 @@ func runUnrecordedAdd(c *Ctx) {
 	if !c.validateID(c.Args[3], false) {
 		return
 	}
-	d := unrecorded.Delivery{DB: c.DB, Policy: string(c.Args[2])}
-	d.Seq = c.parseIntArg("sequence", c.Args[4], 1, limit.MaxUnits)
-	d.At = c.parseIntArg("time_ms", c.Args[5], 0, limit.MaxTime/1_000_000) * 1_000_000
+	d := unrecorded.Delivery{
+		DB:     c.DB,
+		Policy: string(c.Args[2]),
+		Seq:    c.parseIntArg("sequence", c.Args[4], 1, limit.MaxUnits),
+		At:     c.parseIntArg("time_ms", c.Args[5], 0, limit.MaxTime/1_000_000) * 1_000_000,
+	}
 	for i, n := range d.Fields() {
 		*n = c.parseIntArg("count", c.Args[6+i], 0, limit.MaxUnits)
 	}

@@ -96,7 +96,7 @@ func newService(t testing.TB, text string, policies ...string) *service {
 	for _, text := range policies {
 		name, words, _ := strings.Cut(text, " ")
 		var args [][]byte
-		for _, w := range strings.Fields(words) {
+		for w := range strings.FieldsSeq(words) {
 			args = append(args, []byte(w))
 		}
 		p, wrong := policy.Parse([]byte(name), args)

@@ -56,7 +56,7 @@ func TestRulesCountInAnOutage(t *testing.T) {
 - {name: closed, match: {path: /closed}, limit: fixed-window 2 1h, fail: closed}
 - {name: local, match: {path: /local}, limit: fixed-window 2 1h, fail: local}`)
 	h.cutOff(store.NotApplied, policy.FailError)
-	for _, path := range strings.Fields("error open closed local local") {
+	for path := range strings.FieldsSeq("error open closed local local") {
 		h.ask("GET /check/" + path)
 	}
 	h.expectRuleCounts(t, "default:undecided=2 open:undecided=1 closed:denied=1 local:allowed=1 local:denied=1")

@@ -94,8 +94,8 @@ func appendHeaderValues(to, lines []string) []string {
 // appendBareAndWhole appends a value without and with its ;parameters. In this order, the two share their positions
 // in the index.
 func appendBareAndWhole(to []string, value string) []string {
-	if end := strings.IndexByte(value, ';'); end >= 0 {
-		to = append(to, trimBlanksRight(value[:end]))
+	if bare, _, ok := strings.Cut(value, ";"); ok {
+		to = append(to, trimBlanksRight(bare))
 	}
 	return append(to, value)
 }

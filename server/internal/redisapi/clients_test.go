@@ -69,7 +69,7 @@ func TestAThousandClientsAreListedWhileTheyComeAndGo(t *testing.T) {
 		names, ids := map[string]int{}, map[string]bool{}
 		for line := range strings.Lines(lister.text("CLIENT LIST")) {
 			fields := map[string]string{}
-			for _, f := range strings.Fields(line) {
+			for f := range strings.FieldsSeq(line) {
 				name, value, _ := strings.Cut(f, "=")
 				fields[name] = value
 			}

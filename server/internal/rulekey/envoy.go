@@ -1,6 +1,7 @@
 package rulekey
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"net/url"
@@ -111,10 +112,9 @@ func AppendEnvoyCounter(b, domain, key, spec, inFile []byte) []byte {
 
 // Period returns the period of an inline limit (the text after the last colon), or nil if spec is a policy name.
 func Period(spec []byte) []byte {
-	for i := len(spec) - 1; i >= 0; i-- {
-		if spec[i] == ':' {
-			return spec[i+1:]
-		}
+	colon := bytes.LastIndexByte(spec, ':')
+	if colon < 0 {
+		return nil
 	}
-	return nil
+	return spec[colon+1:]
 }

@@ -60,7 +60,7 @@ func TestGoExamples(t *testing.T) {
 	}
 	files, err := tool(root, nil, "git", grep...)
 	must(t, err)
-	for _, file := range strings.Fields(files) {
+	for file := range strings.FieldsSeq(files) {
 		text, err := tool(root, nil, "git", "show", file)
 		must(t, err)
 		dir := t.TempDir()

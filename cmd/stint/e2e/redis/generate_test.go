@@ -242,7 +242,7 @@ func (g *generator) word(letter byte) string {
 // fill makes the words of a template.
 func (g *generator) fill(template string) (words []string) {
 	before, rest, found := strings.Cut(template, "{")
-	for _, w := range strings.Fields(before) {
+	for w := range strings.FieldsSeq(before) {
 		if len(w) == 1 && w[0] >= 'A' && w[0] <= 'Z' {
 			w = g.word(w[0])
 		}

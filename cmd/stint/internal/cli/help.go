@@ -130,7 +130,7 @@ func (o *Option) Usage() string {
 func wrapText(text, indent string) string {
 	var b strings.Builder
 	line := indent
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		if len(line)+1+len(word) > helpWidth && line != indent {
 			b.WriteString(line + "\n")
 			line = indent

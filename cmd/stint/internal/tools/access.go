@@ -51,11 +51,11 @@ func (a *Access) endpointAt(p *cli.Process, flag string, addrs ...string) (*endp
 	if len(addrs) == 0 {
 		return nil, cli.Invalid(flag, "an address is needed")
 	}
-	e := &endpoint{Remote: Remote{
+	e := &endpoint{
 		Addr: addrs, User: a.User, RequirepassFile: a.PasswordFile, Cacert: a.Cacert, Cert: a.Cert, Key: a.Key, Sni: a.Sni,
 		Timeout: 10 * time.Second, command: a.command, addrFlag: flag,
 		dial: p.Dial, hint: "give --" + flag + " the address of a running server, or --dir the directory of a stopped one",
-	}}
+	}
 	if e.Cert == "" { // STINT_KEY may be meant for something else
 		e.Key = ""
 	}

@@ -54,7 +54,7 @@ func TestRepliesForPeople(t *testing.T) {
 			continue
 		}
 		var args [][]byte
-		for _, word := range strings.Fields(x.command) {
+		for word := range strings.FieldsSeq(x.command) {
 			args = append(args, []byte(word))
 		}
 		if got := strings.Join(formatReplyLines(args, replyOf(t, x.reply)), "\n"); got != x.want {
@@ -87,7 +87,7 @@ func TestVerdicts(t *testing.T) {
 		{"ping", "+PONG ", "", true},
 	} {
 		var args [][]byte
-		for _, word := range strings.Fields(x.command) {
+		for word := range strings.FieldsSeq(x.command) {
 			args = append(args, []byte(word))
 		}
 		fields := operate.LayoutOf(args, resp.Reply{}).Fields

@@ -115,7 +115,7 @@ func (p *Page) handleInspect(w http.ResponseWriter, r *http.Request, server oper
 		return nil, err
 	}
 	for _, key := range k.Candidates() {
-		view.Choices = append(view.Choices, foundKeyView{FoundKey: operate.FoundKey{Key: key}, Private: !hasHash(key)})
+		view.Choices = append(view.Choices, foundKeyView{Key: key, Private: !hasHash(key)})
 	}
 	return view, nil
 }

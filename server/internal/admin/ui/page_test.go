@@ -62,7 +62,7 @@ func (x *tester) at(after time.Duration) { x.clock.Freeze(1_893_456_000_000_000_
 // do runs commands, one a line.
 func (x *tester) do(lines string) {
 	x.t.Helper()
-	for _, line := range strings.Split(lines, "\n") {
+	for line := range strings.SplitSeq(lines, "\n") {
 		r, err := operate.Node{Server: x.node}.Do(x.t.Context(), strings.Fields(line))
 		if err != nil || r[0].Kind == '-' {
 			x.t.Fatalf("%s: %v %v", line, r, err)

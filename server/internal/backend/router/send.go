@@ -33,11 +33,11 @@ func (c *batchRunner) batchForShard(shard int) *shardBatch {
 		}
 	}
 	if c.used == len(c.parts) {
-		c.parts = append(c.parts, &shardBatch{Batch: store.Batch{Done: func(*store.Batch) {
+		c.parts = append(c.parts, &shardBatch{Done: func(*store.Batch) {
 			if c.partsInFlight.Add(-1) == 0 {
 				c.done <- struct{}{}
 			}
-		}}})
+		}})
 	}
 	p := c.parts[c.used]
 	p.shard, p.items, p.Requests, p.Out = shard, p.items[:0], p.Requests[:0], p.Out[:0]

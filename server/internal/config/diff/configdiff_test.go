@@ -39,7 +39,7 @@ func file(t testing.TB, text string) string {
 
 func parse(name, text string) policy.Policy {
 	var args [][]byte
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		args = append(args, []byte(word))
 	}
 	p, err := policy.Parse([]byte(name), args)
@@ -278,7 +278,7 @@ func TestEnvoyAgainstGateway(t *testing.T) {
 		ip, ip + ", {key: remote_address, value: '2001:db8::1', " + five + "}",
 	}
 	var requests [][]rules.EnvoyEntry
-	for _, text := range strings.Fields("user=ab user=ax user=xb user=x user_ab=x usb=b plan=gold,user=x plan=x,user=x remote_address=2001:db8::1 remote_address=192.0.2.1") {
+	for text := range strings.FieldsSeq("user=ab user=ax user=xb user=x user_ab=x usb=b plan=gold,user=x plan=x,user=x remote_address=2001:db8::1 remote_address=192.0.2.1") {
 		var entries []rules.EnvoyEntry
 		for entry := range strings.SplitSeq(text, ",") {
 			key, value, _ := strings.Cut(entry, "=")

@@ -100,8 +100,7 @@ type differenceKey struct {
 func (m *Monitor) Check(o control.Observation, r Rules) *Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := checker{Observation: o, before: m.seen, seen: map[differenceKey]time.Time{}}
-	c.Revision = o.State.Current
+	c := checker{Observation: o, before: m.seen, seen: map[differenceKey]time.Time{}, Revision: o.State.Current}
 	c.Revision.Author = Excerpt(c.Revision.Author)
 	c.Findings, c.RulesWithoutPolicy = m.references.findBrokenRefs(r)
 	if len(o.Nodes) > 0 {

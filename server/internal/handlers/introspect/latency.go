@@ -2,6 +2,7 @@ package introspect
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,8 +90,7 @@ func (s *Server) runLatencyGraph(c *command.ConnCtx) {
 	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n", e.name, high, low, e.worst)
 	b.WriteString(strings.Repeat("-", 80) + "\n")
 	now := s.Now().Unix()
-	for i := len(e.samples) - 1; i >= 0; i-- {
-		at := e.samples[i]
+	for _, at := range slices.Backward(e.samples) {
 		bar := 1 + at.ms*(graphWidth-1)/max(high, 1)
 		fmt.Fprintf(&b, "%10s ago %8d ms %s\n", time.Duration(max(now-at.unix, 0))*time.Second, at.ms, strings.Repeat("#", int(bar)))
 	}

@@ -13,7 +13,7 @@ import (
 func run(h *Hub, c *command.Conn, line string) string {
 	t := command.NewTable(h.Commands())
 	var args [][]byte
-	for _, w := range strings.Fields(line) {
+	for w := range strings.FieldsSeq(line) {
 		args = append(args, []byte(w))
 	}
 	cmd, refusal := t.Find(args)

@@ -9,7 +9,7 @@ import (
 // bulkStrings returns the bulk strings of a reply, separated by spaces, or the text of an error.
 func bulkStrings(reply string) string {
 	var texts []string
-	for _, line := range strings.Split(strings.TrimSuffix(reply, "\r\n"), "\r\n") {
+	for line := range strings.SplitSeq(strings.TrimSuffix(reply, "\r\n"), "\r\n") {
 		if !strings.HasPrefix(line, "*") && !strings.HasPrefix(line, "$") {
 			texts = append(texts, line)
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"math/big"
+	"slices"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/data"
@@ -261,11 +262,9 @@ func mset(c *command.Ctx) {
 
 func msetnx(c *command.Ctx) {
 	keys := parseMSetKeys(c)
-	for _, key := range keys {
-		if c.Tx.Exists(key) {
-			c.W.Int(0)
-			return
-		}
+	if slices.ContainsFunc(keys, c.Tx.Exists) {
+		c.W.Int(0)
+		return
 	}
 	if setPairs(c, keys) {
 		c.W.Int(1)

@@ -103,7 +103,7 @@ func (s *Script) parseShebang(text string) (rest string, err error) {
 		if !ok {
 			return "", compileError("Unknown lua shebang option: " + word)
 		}
-		for _, flag := range strings.Split(flags, ",") {
+		for flag := range strings.SplitSeq(flags, ",") {
 			switch flag {
 			case "":
 			case "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys", "allow-key-locking":

@@ -1,6 +1,10 @@
 package interp
 
-import "github.com/stint-dev/stint/server/internal/lua/internal/syntax"
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/server/internal/lua/internal/syntax"
+)
 
 func (c *compiler) compileBlock(body []any) []Statement {
 	var out []Statement
@@ -210,9 +214,9 @@ func (c *compiler) compileAssignment(s syntax.AssignStat) Statement {
 		from := len(m.Stack)
 		push(m)
 		at := from
-		for i := len(targets) - 1; i >= 0; i-- {
+		for i, t := range slices.Backward(targets) {
 			v := m.Result(from, i)
-			if t := targets[i]; t.set != nil {
+			if t.set != nil {
 				t.set(m, v)
 			} else {
 				at -= 2

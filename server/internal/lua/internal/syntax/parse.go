@@ -1,6 +1,9 @@
 package syntax
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // These limits match Lua's. maxNesting also bounds the parser's recursion.
 const (
@@ -222,8 +225,8 @@ func (p *parser) declareLocal(name string) *Variable {
 
 // findLocal returns the slot of the innermost visible local with that name, or -1.
 func (s *scope) findLocal(name string) int {
-	for i := len(s.active) - 1; i >= 0; i-- {
-		if s.active[i].Name == name {
+	for i, v := range slices.Backward(s.active) {
+		if v.Name == name {
 			return i
 		}
 	}
