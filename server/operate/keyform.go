@@ -68,20 +68,31 @@ func (f keyForm) hasClientAddress() bool {
 	return f.domain == "" || slices.ContainsFunc(f.parts, keyPart.isAddress)
 }
 
-// match splits key into parts, or returns nil if key does not have this form. key must not include the policy
-// prefix.
-func (f keyForm) match(key string) (parts []keyPart) {
-	if f.domain != "" {
-		descriptor, _ := cutSentPeriod(key)
-		domain, parts, _ := rulekey.ParseDescriptor[keyPart]([]byte(descriptor))
-		same := func(want, got keyPart) bool {
-			return string(want.Key) == string(got.Key) && (want.isWildcard() || string(want.Value) == string(got.Value))
-		}
-		if string(domain) != f.domain || !slices.EqualFunc(f.parts, parts, same) || slices.ContainsFunc(parts, keyPart.isPartialHash) {
-			return nil
-		}
-		return parts
+// descriptorKey is a key that has been parsed as an Envoy descriptor.
+type descriptorKey struct {
+	domain []byte
+	parts  []keyPart
+}
+
+func parseDescriptorKey(key string) descriptorKey {
+	descriptor, _ := cutSentPeriod(key)
+	domain, parts, _ := rulekey.ParseDescriptor[keyPart]([]byte(descriptor))
+	return descriptorKey{domain: domain, parts: parts}
+}
+
+// matchDescriptor returns the key's parts, or nil if the key does not have this Envoy form.
+func (f keyForm) matchDescriptor(key descriptorKey) []keyPart {
+	same := func(want, got keyPart) bool {
+		return string(want.Key) == string(got.Key) && (want.isWildcard() || string(want.Value) == string(got.Value))
 	}
+	if string(key.domain) != f.domain || !slices.EqualFunc(f.parts, key.parts, same) || slices.ContainsFunc(key.parts, keyPart.isPartialHash) {
+		return nil
+	}
+	return key.parts
+}
+
+// matchHTTPKey splits key into parts, or returns nil if key does not have this HTTP rule's form.
+func (f keyForm) matchHTTPKey(key string) (parts []keyPart) {
 	for i, p := range f.parts {
 		last := i == len(f.parts)-1
 		rest, ok := rulekey.CutPart([]byte(key), string(p.Key), last)
@@ -110,10 +121,17 @@ func parseKeyForms(r resp.Reply) (all keyForms) {
 	return all
 }
 
-// match returns the first form that matches key, and the key's parts.
+// match returns the first form that matches key, and the key's parts. key must not include the policy prefix.
 func (all keyForms) match(key string) (keyForm, []keyPart) {
+	descriptor := parseDescriptorKey(key) // once, because a domain can have hundreds of forms, and a caller a key for each
 	for _, f := range all {
-		if parts := f.match(key); parts != nil {
+		var parts []keyPart
+		if f.domain != "" {
+			parts = f.matchDescriptor(descriptor)
+		} else {
+			parts = f.matchHTTPKey(key)
+		}
+		if parts != nil {
 			return f, parts
 		}
 	}

@@ -130,9 +130,12 @@ func (t *target) listRuleKeys(ctx context.Context, s Server, callers []string) (
 	for _, r := range replies {
 		keys = append(keys, replyStrings(r)...)
 	}
+	if t.scope == "" {
+		return keys, err
+	}
 	isOutOfScope := func(key string) bool {
 		_, parts := t.forms.match(t.trimPolicy(key))
-		return t.scope != "" && parts == nil
+		return parts == nil
 	}
 	return slices.DeleteFunc(keys, isOutOfScope), err
 }

@@ -15,7 +15,8 @@ func (all keyForms) canonicalizeWholeKey(typed string) (key string, ok bool) {
 	maxParts := 0 // a shorter form would take the further parts for its last value
 	for _, f := range all {
 		built := f.buildKey(typed)
-		if f.match(built) != nil && len(f.parts) > maxParts {
+		_, parts := keyForms{f}.match(built)
+		if parts != nil && len(f.parts) > maxParts {
 			key, maxParts = built, len(f.parts)
 		}
 	}
