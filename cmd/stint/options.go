@@ -16,7 +16,7 @@ import (
 // has.
 type serveOptions struct {
 	ConfigFile string `name:"config" help:"YAML file with the same options, such as interval: 500ms. The command line and environment variables override it." placeholder:"FILE" group:"General"`
-	LogFormat  string `help:"Format of the log on stderr: text or json." default:"text" placeholder:"text|json" group:"General"`
+	LogFormat  string `help:"Format of the log on stderr." default:"text" placeholder:"text|json" group:"General"`
 	LogLevel   string `help:"Least severe messages to log: debug, info, warn or error." default:"info" placeholder:"LEVEL" group:"General"`
 
 	embedded.Config

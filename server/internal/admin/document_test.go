@@ -35,7 +35,7 @@ var metricTables = []struct{ name, pattern string }{
 }
 
 // diagnosticTables are mostly about the server's internals. They explain the metrics that an alert uses, and only name the others.
-var diagnosticTables = []string{"cluster", "shards", "flushes", "sidecar", "loans", "connections", "commands"}
+var diagnosticTables = []string{"cluster", "shards", "flushes", "sidecar", "loans", "connections", "commands", "receipts"}
 
 // TestMetricsDocumentIsCurrent holds docs/reference/metrics.md to the help texts of the metrics.
 // With -update it writes it.
@@ -115,7 +115,7 @@ func metricParts(t *testing.T, nodes ...*introspect.Server) map[string]string {
 		introduction := ""
 		if explained != "" {
 			parts[table.name] = "| metric | meaning |\n| --- | --- |\n" + explained
-			introduction = "\nFor diagnosis, there are also:\n"
+			introduction = "\nFor diagnosis:\n"
 		}
 		if others != nil {
 			parts[table.name] += introduction + strings.Join(others, ",\n") + ".\n"

@@ -32,7 +32,6 @@ func TestSettingsDocumentIsCurrent(t *testing.T) {
 	before, rest, _ := strings.Cut(string(data), begin)
 	_, after, _ := strings.Cut(rest, end)
 	table := "\n| setting | option |\n| --- | --- |\n"
-	var fixed []string
 	for _, setting := range s.Info().Config {
 		row := "\n| `--" + setting.Flag
 		if setting.Flag != "" && !strings.Contains(before, row+" ") && !strings.Contains(before, row+"`") {
@@ -40,11 +39,9 @@ func TestSettingsDocumentIsCurrent(t *testing.T) {
 		}
 		if setting.Set != nil {
 			table += fmt.Sprintf("| `%s` | `--%s` |\n", setting.Name, setting.Flag)
-		} else {
-			fixed = append(fixed, "`"+setting.Name+"`")
 		}
 	}
-	want := before + begin + table + "\n`CONFIG GET` also shows " + strings.Join(fixed, ", ") + ".\n\n" + end + after
+	want := before + begin + table + "\n" + end + after
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)

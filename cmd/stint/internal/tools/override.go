@@ -15,12 +15,11 @@ const exitCodesHelp = "\nExit code 0: done. 1: not done, and the error says why.
 
 // keyHelp is part of the help of commands that take a KEY.
 const keyHelp = `
-KEY can be NAME:CALLER. NAME is a policy, a rule or an Envoy domain; write
+KEY can be NAME:CALLER. NAME is a policy, a rule or an Envoy domain. Write
 @login for a rule if a policy is named login too. CALLER is a key, an address,
-a network, or a value that rules count by, like an API key, which is hashed as
-they hash it. NAME:(plain)=KEY is only the key that an application sends.
-With a tier in the name, as in quota@pro:acme, stint why answers for that
-tier. A change applies to the key under every tier.
+a network, or a value that rules count by, such as an API key. NAME:(plain)=KEY
+means exactly that key, without hashing. A change applies to the key under
+every tier, but stint why can answer for one, as in quota@pro:acme.
 `
 
 // unblockCommand is `stint unblock KEY`.
