@@ -2,7 +2,7 @@ package httpapi
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -27,30 +27,10 @@ type requestBody struct {
 }
 
 type bodyCheck struct {
-	Policy string          `json:"policy"`
-	Key    identifier      `json:"key"`
-	Cost   json.RawMessage `json:"cost"`  // raw JSON, so that null can be distinguished from a missing member
-	Lease  identifier      `json:"lease"` // ID of the lease, for policies that limit concurrency
-}
-
-// checkList concatenates the lists if a body repeats the member "checks". By default, encoding/json would merge the
-// second list into the first field by field, so one check could get the cost of another.
-type checkList struct {
-	all     []bodyCheck
-	members int
-}
-
-func (l *checkList) UnmarshalJSON(text []byte) error {
-	var more []bodyCheck
-	err := strictDecoder(text).Decode(&more)
-	l.all, l.members = append(l.all, more...), l.members+1
-	return err
-}
-
-func strictDecoder(text []byte) *json.Decoder {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	return d
+	Policy string         `json:"policy"`
+	Key    identifier     `json:"key"`
+	Cost   jsontext.Value `json:"cost"`  // raw JSON, so that null can be distinguished from a missing member
+	Lease  identifier     `json:"lease"` // ID of the lease, for policies that limit concurrency
 }
 
 // isCheckWithoutOptions reports whether the body is a plain check, without id, ttl, mode or max_wait.
@@ -143,28 +123,6 @@ func parseBody(text []byte, settling bool) (limits []dispatch.Limit, t dispatch.
 		}
 	}
 	return limits, t, nil
-}
-
-func (b *requestBody) decode(text []byte) error {
-	const example = `Want {"checks": [{"policy": "api", "key": "alice", "cost": 1}]}`
-	d := strictDecoder(text)
-	err := d.Decode(b)
-	if _, mistyped := errors.AsType[*json.UnmarshalTypeError](err); mistyped {
-		if named := checkMemberTypes(text, ""); named != nil {
-			return named
-		}
-	}
-	if err == nil {
-		if _, more := d.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("unexpected data after the JSON object")
-		} else if len(b.Checks.all) == 0 {
-			err = errors.New("there are no checks")
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", example, err)
-	}
-	return nil
 }
 
 // parseOptions validates the options before they reach the store, so that a failure mode cannot allow a request

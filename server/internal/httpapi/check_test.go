@@ -359,7 +359,7 @@ func TestSeveral(t *testing.T) {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
 	for body, want := range map[string]string{
-		"": "EOF", "[]": "cannot unmarshal", `{"checks": []}`: "Want {", `{"checks": [{"polcy": "a"}]}`: "unknown field", `{"checks": [{"policy": "a", "key": "x"}]} {}`: "unexpected data",
+		"": "EOF", "[]": "not an object", `{"checks": []}`: "Want {", `{"checks": [{"polcy": "a"}]}`: "unknown field 'polcy'", `{"checks": [{"policy": "a", "key": "x"}]} {}`: "after top-level value",
 		`{"checks": [{"policy": "a", "key": "x", "cost": -1}]}`:                        "invalid cost",
 		`{"checks": [` + strings.Repeat(`{"policy": "a", "key": "x"},`, 64) + `{}]}`:   "",
 		`{"checks": [{"policy": "a", "key": "` + strings.Repeat("x", maxBody) + `"}]}`: "too large",
