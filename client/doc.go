@@ -7,9 +7,7 @@
 //	}
 //	defer limits.Close()
 //	err = limits.Require(ctx, "api")
-//	if errors.Is(err, client.ErrUnavailable) {
-//		log.Print("starting without stint: ", err)
-//	} else if err != nil {
+//	if err != nil { // a mistake; an outage is only logged
 //		log.Fatal(err)
 //	}
 //

@@ -1,10 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"log/slog"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/client/internal/reply"
@@ -15,14 +18,11 @@ import (
 // nothing: it checks the key stint-require at a cost of 0. The user needs the ACL permissions +check and
 // +limit.
 //
-// A missing policy gives ErrUnknownPolicy. A missing permission, or a rejected password or certificate, gives
-// ErrNoPermission. An outage or a server out of memory gives ErrUnavailable, unless another error was found too. So
-// the following code starts during an outage, but exits on a misconfiguration:
+// It returns an error for a mistake. A missing policy gives ErrUnknownPolicy. A missing permission, or a rejected
+// password or certificate, gives ErrNoPermission. A closed client and a cancelled ctx are errors too.
 //
-//	err := limits.Require(ctx, "api", "login")
-//	if err != nil && !errors.Is(err, client.ErrUnavailable) {
-//		log.Fatal(err)
-//	}
+// In an outage, in an overload or with full memory, Require logs one warning with log/slog and returns nil, so that
+// the application can start. It does the same if the deadline of ctx passes while it waits for the server.
 //
 // If a node is silent, Require tries the others, even if Options.Retry is negative.
 func (c *Client) Require(ctx context.Context, policies ...string) error {
@@ -31,16 +31,28 @@ func (c *Client) Require(ctx context.Context, policies ...string) error {
 	}
 	errs := make([]error, len(policies))
 	runConcurrently(len(policies), func(i int) {
-		if err := c.requirePolicy(ctx, policies[i]); err != nil {
-			errs[i] = fmt.Errorf("client: policy %q: %w", policies[i], err)
-		}
+		errs[i] = c.requirePolicy(ctx, policies[i])
 	})
-	isUnavailable := func(err error) bool { return errors.Is(err, ErrUnavailable) }
-	configErrs := errors.Join(slices.DeleteFunc(slices.Clone(errs), isUnavailable)...)
-	if configErrs != nil {
-		return configErrs
+	var mistakes []error
+	var unverified []string
+	var cause error
+	for i, err := range errs {
+		switch {
+		case err == nil:
+		case errors.Is(err, ErrUnavailable):
+			unverified = append(unverified, policies[i])
+			cause = cmp.Or(cause, err)
+		default:
+			mistakes = append(mistakes, fmt.Errorf("client: policy %q: %w", policies[i], err))
+		}
 	}
-	return errors.Join(errs...)
+	if len(mistakes) > 0 {
+		return errors.Join(mistakes...)
+	}
+	if cause != nil {
+		slog.WarnContext(ctx, "stint: starting without stint, so these policies are not verified", "policies", unverified, "err", cause)
+	}
+	return nil
 }
 
 func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
@@ -71,11 +83,13 @@ func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
 // sendForRequire sends a command for Require. It bypasses the circuit breaker, so that each Require sees the
 // server's current state.
 func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error) {
-	if err := c.checkSendable(ctx); err != nil {
-		return nil, err
+	o := outcome{err: c.checkSendable(ctx)}
+	if o.err == nil {
+		o = c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.attemptEachNode(ctx, toAnySlice(args)) })
 	}
-	o := c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.attemptEachNode(ctx, toAnySlice(args)) })
 	switch {
+	case c.isClosing(), errors.Is(o.err, redis.ErrClosed): // o.err may wrap ErrUnavailable, but this is no outage
+		return nil, errCheckAfterClose
 	case conn.IsAuthFailure(o.err):
 		return nil, asNoPermission(o.err)
 	case errors.Is(o.err, ErrOOM): // reported as an outage, so that a flood of keys cannot keep an application from starting

@@ -29,9 +29,8 @@ function createRoutes(limiter) {
   return routes;
 }
 
-/** Unavailable comes first, because an application starts despite it. */
 function nameError(error) {
-  return [Unavailable, UnknownPolicy, AuthError].find((kind) => error instanceof kind)?.name ?? String(error);
+  return [UnknownPolicy, AuthError].find((kind) => error instanceof kind)?.name ?? String(error);
 }
 
 const instances = new Map();

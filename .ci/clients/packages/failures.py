@@ -39,8 +39,7 @@ def response_to(path, error):
 
 
 def name_error(error):
-    """Unavailable comes first, because an application starts despite it."""
-    classes = stint.Unavailable, stint.UnknownPolicy, stint.AuthError
+    classes = stint.UnknownPolicy, stint.AuthError
     return next((each.__name__ for each in classes if isinstance(error, each)), repr(error))
 
 

@@ -137,7 +137,7 @@ class Cell:
         app.expect_processes()
         if took > PAUSE:
             raise Failure(f"require takes {took:.1f} s")
-        expect("whether require has failed", STARTED_ANYWAY in app.log.read_text(), is_outage)
+        expect("whether require has warned", STARTED_ANYWAY in app.log.read_text(), is_outage)
         return (f"require {took:.1f} s, " if is_outage else "") + judge_responses(load.responses, is_outage)
 
 
@@ -229,7 +229,7 @@ def expect_no_start(program: Program, cause: str) -> None:
 
 
 def check_mistakes(workspace: Workspace, scene: Scene) -> None:
-    """The examples catch an outage around require, and must catch nothing else."""
+    """require lets an example start in an outage, but must stop it for a mistake."""
     without_policies = Target([prepare_server(scene).start().addr])
     wrong_password = Target([prepare_server(scene, "--requirepass", "right").start().addr], "wrong")
     for cause, target in ("unknown policy", without_policies), ("WRONGPASS", wrong_password):

@@ -40,7 +40,7 @@ WORKERS = 2
 MAX_REQUESTS = 500  # more than the load of a check, so that only retire_worker reaches it
 
 REQUIRING = "calling require"
-STARTED_ANYWAY = "starting without stint"  # what the examples log if require meets an outage
+STARTED_ANYWAY = "starting without stint"  # what the clients log if require meets an outage
 
 UVICORN = (f"venv/bin/uvicorn --port $PORT --timeout-graceful-shutdown 5 --workers {WORKERS} --limit-max-requests {MAX_REQUESTS} "
            "--no-access-log --factory worker_probe:wrap_asgi")
@@ -157,11 +157,11 @@ class App:
         self.await_condition("the application to start", self.is_ready)
 
     def time_require(self) -> float:
-        """Returns the seconds until require fails in the process that is starting."""
+        """Returns the seconds until require gives up in the process that is starting."""
         earlier = WORKERS if self.program.has_workers else 1
         self.await_condition("a new process to call require", lambda: self.log.read_text().count(REQUIRING) > earlier)
         began = time.monotonic()
-        self.await_condition("require to fail", lambda: STARTED_ANYWAY in self.log.read_text())
+        self.await_condition("require to warn", lambda: STARTED_ANYWAY in self.log.read_text())
         return time.monotonic() - began
 
     def retire_worker(self) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import threading
 from typing import Any
 
@@ -12,6 +13,9 @@ from test_timing import Scripted, decision, row
 import stint
 from stint._calls.modes import FailureModeCache
 from stint._calls.require import require_policies
+from stint._errors import Overloaded
+
+WARNING = "stint: starting without stint, so these policies are not verified"
 
 
 def fails_closed(modes: FailureModeCache, policy: bytes) -> bool:
@@ -50,28 +54,50 @@ def test_require_leaves_nothing_in_its_event_loop(server: Server) -> None:
     assert fails_closed(limiter._learner.modes, b"login")
 
 
-async def test_the_errors_of_require(server: Server, refusing: str, limiter_class: Any) -> None:
+async def test_the_errors_of_require(server: Server, limiter_class: Any, caplog: pytest.LogCaptureFixture) -> None:
     with pytest.raises(stint.InvalidRequest, match="at least one policy"):
         await limiter_class(server.url).require()
     with pytest.raises(stint.AuthError, match="'api'"):
         await limiter_class(server.url.replace("//", "//app:wrong@")).require("api")
-    with pytest.raises(stint.Unavailable, match="'api'"):
-        await limiter_class(refusing, timeout=0.05).require("api")
+    assert not caplog.records
+
+
+async def test_in_an_outage_require_warns_once_and_returns(
+    refusing: str, limiter_class: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    await limiter_class(refusing, timeout=0.05).require("api", "login@pro")
+    (record,) = caplog.records
+    assert (record.name, record.levelno) == ("stint", logging.WARNING)
+    assert record.message.startswith(f"{WARNING} (api, login@pro): ")
 
 
 @pytest.mark.virtual
 @pytest.mark.parametrize(
-    ("second", "error", "message"),
+    "outage",
     [
-        ([*decision(row()), [b"open"]], stint.Unavailable, "'login'.*failure mode"),
-        (stint.AuthError("NOPERM"), stint.AuthError, "'api'.*NOPERM"),
-        (stint.UnknownPolicy("unknown"), stint.UnknownPolicy, "'api'"),
+        [*decision(row(0, reason=b"closed")), [b"closed"]],
+        stint.Unavailable("a shard is lost"),
+        stint.OutOfMemory("OOM"),
+        Overloaded("overloaded"),
     ],
 )
-async def test_a_failure_mode_is_an_outage_which_a_mistake_outranks(second: Any, error: Any, message: str) -> None:
-    replies = {b"login": [*decision(row(0, reason=b"closed")), [b"closed"]], b"api": second}
+async def test_an_outage_of_one_policy_hides_no_other_mode(outage: Any, caplog: pytest.LogCaptureFixture) -> None:
+    replies = {b"api": outage, b"login": [*decision(row()), [b"closed"]]}
     limiter = Scripted(check=lambda call: replies[call.command[1]])
-    with pytest.raises(error, match=message):
+    await require_policies(limiter.driver, limiter._learner, ["api", "login"])
+    (message,) = caplog.messages
+    assert message.startswith(f"{WARNING} (api): ")
+    assert b"api" in limiter._learner.watched.snapshot()  # to be learned when the server is back
+    assert fails_closed(limiter._learner.modes, b"login")
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize("mistake", [stint.AuthError("NOPERM"), stint.UnknownPolicy("no"), stint.InvalidRequest("old")])
+async def test_a_mistake_outranks_an_outage(mistake: Exception, caplog: pytest.LogCaptureFixture) -> None:
+    replies = {b"login": [*decision(row(0, reason=b"closed")), [b"closed"]], b"api": mistake}
+    limiter = Scripted(check=lambda call: replies[call.command[1]])
+    with pytest.raises(type(mistake), match=f"'api'.*{mistake}"):
         await require_policies(limiter.driver, limiter._learner, ["login", "api"])
+    assert not caplog.records
     assert fails_closed(limiter._learner.modes, b"login")
     assert await limiter.names() == [b"CHECK", b"CHECK"]

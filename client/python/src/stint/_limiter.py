@@ -120,8 +120,8 @@ class Limiter(_LimiterBase):
     def require(self, *policies: str) -> None:
         """Verifies policies at the application's start. The middleware then keeps their failure modes up to date.
 
-        It charges nothing. It raises UnknownPolicy or AuthError for a configuration error, and otherwise Unavailable in
-        an outage.
+        It charges nothing. It raises for a configuration error, such as UnknownPolicy or AuthError. In an outage, in an
+        overload or with full memory, it logs a warning and returns, so that the application can start.
         """
         # Use a copy, to leave no thread or connection in a process that is about to fork.
         with copy.copy(self) as temporary:
@@ -324,8 +324,8 @@ class AsyncLimiter(_LimiterBase):
     async def require(self, *policies: str) -> None:
         """Verifies policies at the application's start. The middleware then keeps their failure modes up to date.
 
-        It charges nothing. It raises UnknownPolicy or AuthError for a configuration error, and otherwise Unavailable in
-        an outage.
+        It charges nothing. It raises for a configuration error, such as UnknownPolicy or AuthError. In an outage, in an
+        overload or with full memory, it logs a warning and returns, so that the application can start.
         """
         # Use a copy, to leave no task or connection on this event loop, which may never run again.
         async with copy.copy(self) as temporary:

@@ -34,8 +34,8 @@ func TestFailureRuleInABurstWithALostShard(t *testing.T) {
 		for _, fail := range failModes {
 			names = append(names, policyName(0, fail), policyName(1, fail))
 		}
-		if got := apps["default"].requirePolicies(names...); got != raisesUnavailable {
-			t.Errorf("require raises %s, want %s", got, raisesUnavailable)
+		if got := apps["default"].requirePolicies(names...); got != raisesNothing {
+			t.Errorf("require raises %s, want %s", got, raisesNothing)
 		}
 	})
 }

@@ -307,8 +307,6 @@ func (g goInstance) requirePolicies(names ...string) raised {
 	switch {
 	case err == nil:
 		return raisesNothing
-	case errors.Is(err, stint.ErrUnavailable): // first, because an application starts despite it
-		return raisesUnavailable
 	case errors.Is(err, stint.ErrUnknownPolicy):
 		return raisesUnknownPolicy
 	case errors.Is(err, stint.ErrNoPermission):

@@ -29,7 +29,6 @@ type raised string
 
 const (
 	raisesNothing       raised = "nothing"
-	raisesUnavailable   raised = "Unavailable"
 	raisesUnknownPolicy raised = "UnknownPolicy"
 	raisesAuthError     raised = "AuthError"
 )
@@ -109,10 +108,10 @@ func requireRows() []requireRow {
 		{name: "required without its tier", policies: [2]string{"billed@pro", "second-open"}, requires: []string{"billed"}, raises: raisesNothing, want: failed},
 		{name: "required after an unknown policy", policies: closed, requires: []string{"typo", "first-closed"}, raises: raisesUnknownPolicy, want: failed},
 		{name: "required with full memory", policies: closed, starts: whileFull, raises: raisesNothing, want: failed},
-		{name: "required without a quorum", policies: closed, starts: whileLeaderless, raises: raisesUnavailable, want: failed},
-		{name: "required without a quorum", policies: open, starts: whileLeaderless, raises: raisesUnavailable, want: passed},
-		{name: "required without a quorum", policies: unset, starts: whileLeaderless, raises: raisesUnavailable, want: passed},
-		{name: "required too late", policies: closed, starts: whileUnreachable, raises: raisesUnavailable, want: passed},
+		{name: "required without a quorum", policies: closed, starts: whileLeaderless, raises: raisesNothing, want: failed},
+		{name: "required without a quorum", policies: open, starts: whileLeaderless, raises: raisesNothing, want: passed},
+		{name: "required without a quorum", policies: unset, starts: whileLeaderless, raises: raisesNothing, want: passed},
+		{name: "required too late", policies: closed, starts: whileUnreachable, raises: raisesNothing, want: passed},
 	}
 	for _, fails := range []pair{{"", "open"}, {"error", ""}, {"closed", ""}, {"open", "closed"}, {"", "local"}} {
 		row := requireRow{name: "only required", policies: [2]string{policyName(0, fails[0]), policyName(1, fails[1])}, raises: raisesNothing, want: passed}
