@@ -23,7 +23,7 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 		ks.markSavedCountsUsed()
 	case codec.Reports:
 		ks.markReportsUsed()
-		ks.reports.installTableHooks(db, ks.receipts.budget, &o)
+		ks.installReportHooks(db, &o)
 	}
 	t := table.New(o)
 	if ks.patching {

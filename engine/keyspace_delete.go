@@ -98,6 +98,7 @@ func (ks *Keyspace) flushDBRange(first, last int) {
 			ks.receipts.resetDB(db)
 		case space.Base == codec.Reports:
 			ks.reports.resetDB(db)
+			ks.dropReportIndexes(uint8(db) - codec.Reports)
 		case space.Base == codec.Overrides:
 			for i := range ks.addressOverrides {
 				ks.addressOverrides[i].all.Store(0)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/deniallog"
+	"github.com/stint-dev/stint/engine/internal/report"
 	"github.com/stint-dev/stint/engine/internal/spin"
 	"github.com/stint-dev/stint/engine/internal/strikes"
 	"github.com/stint-dev/stint/engine/internal/table"
@@ -42,6 +43,8 @@ type stripe struct {
 	overdraft stripeOverdraft
 
 	latestUnique int64 // latest UniqueNow, in decision time, of any Atomic transaction that wrote to this stripe
+
+	reportIndexes [Databases]*report.Index // each is nil until its database has a report in this stripe
 
 	_ cacheLinePad // prevents false sharing with the next stripe's lock
 }

@@ -13,9 +13,9 @@ import (
 // or takes the place of a key. They are never evicted. Each weighs at least two and a half times as much as the
 // receipt that it keeps, so such receipts fill at most a fifth of the receipt memory limit.
 
-// reportBytes is the weight of a report without its object: the record, its share of the index and of the dirty
-// list, and the table's reference to the object.
-const reportBytes = 128
+// reportBytes is the weight of a report without its object: the record, its share of the hash index and of the dirty
+// list, the table's reference to the object, and its rows in the report.Index.
+const reportBytes = 128 + report.IndexBytes
 
 // reportObjectBytes is about the size of a report's object, without the key, the ID and the network.
 const reportObjectBytes = 96
@@ -30,13 +30,15 @@ type reportTracker struct {
 	weightByDB [Databases]atomic.Int64
 }
 
-// installTableHooks sets the options that make a table of reports add its weight to r. budget only measures.
-func (r *reportTracker) installTableHooks(db uint8, budget *table.Budget, o *table.Options) {
-	o.Budget = budget
-	o.CountObject = func(_ []byte, record limit.Object, n int32) {
+// installReportHooks sets the options that make a table of reports keep its weight and its index up to date.
+func (ks *Keyspace) installReportHooks(db uint8, o *table.Options) {
+	r := &ks.reports
+	o.Budget = ks.receipts.budget // only measures
+	o.CountObject = func(name []byte, record limit.Object, n int32) {
 		weight := int64(n) * int64(reportBytes+record.Bytes())
 		r.weightByDB[db-codec.Reports].Add(weight)
 		r.weight.Add(weight)
+		ks.indexReport(db-codec.Reports, name, record, n)
 	}
 }
 

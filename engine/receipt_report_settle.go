@@ -10,10 +10,10 @@ import (
 // DueReport identifies a report whose request's TTL has ended without a settlement.
 type DueReport = receipt.Name
 
-// Due returns the due reports whose key begins with prefix. It reads all reports of the database, but no receipt.
+// Due returns the due reports whose key begins with prefix. It reads only due reports, and no receipt.
 func (rs Reports) Due(prefix []byte) []DueReport {
 	now := rs.tx.now
-	return rs.matching(func(r *report.Report) bool { return r.Due <= now && bytes.HasPrefix(r.Key, prefix) })
+	return rs.matching(report.DueBy(now), func(r *report.Report) bool { return r.Due <= now && bytes.HasPrefix(r.Key, prefix) })
 }
 
 // PendingReport describes a request whose estimate is still charged, although it has reported a count.
@@ -26,7 +26,8 @@ type PendingReport struct {
 // Pending returns the reports whose key begins with prefix. It reads all reports of the database.
 func (rs Reports) Pending(prefix []byte) (all []PendingReport) {
 	tx, shift := rs.tx, rs.tx.calendarShift()
-	for _, name := range rs.matching(func(r *report.Report) bool { return bytes.HasPrefix(r.Key, prefix) }) {
+	hasPrefix := func(r *report.Report) bool { return bytes.HasPrefix(r.Key, prefix) }
+	for _, name := range rs.matching(report.DueBy(Forever), hasPrefix) {
 		was, _ := tx.findReceipt(&name)
 		latest, ok := rs.find(&name)
 		if !ok || !was.HasReport() {

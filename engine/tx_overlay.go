@@ -404,6 +404,8 @@ type sharedCounters struct {
 	scanned int   // keys that Scan has visited
 	ticks   int64 // calls of UniqueNow under the debug clock
 
+	reportsRead int // lets tests bound the work of a search for reports
+
 	firstUnique, lastUnique int64 // first and last result of UniqueNow under the real clock, in decision time, or 0
 }
 
