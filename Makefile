@@ -232,7 +232,7 @@ test-kubernetes: ## Install, scale, break and restore the Helm chart under load:
 soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
 	go run ./bench soak $(ARGS)
 
-bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 35 minutes; ARGS='-only failover' for one table; bench/README.md says what it needs
+bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 30 minutes; ARGS='-only failover' for one table; bench/README.md says what it needs
 	go run ./bench $(ARGS)
 
 bench-clients: ## Compare the clients and their middleware with limiter libraries on Redis, about 15 minutes; ARGS="fastify --loads 32" for one line; it changes no page

@@ -46,7 +46,7 @@ func parseOptions(args []string) (options, error) {
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
-	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(publishedNames, ", ")+", or those that are only printed: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, check-cost, zset, memory and patterns, and also instructions, start and engine")
+	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(publishedNames, ", ")+", or those that are only printed: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, tls, cloud, ceiling, two-limits, durability, failover, commands, limiters, check-cost, zset, memory and patterns, and also instructions, start and engine")
 	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
 	f.DurationVar(&o.duration, "d", standardDuration, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
@@ -148,7 +148,7 @@ func (r *benchRun) buildAndPlan(ctx context.Context) ([]tablePlan, error) {
 			err = r.peer.detectVersion(ctx, r)
 		}
 	}
-	if err == nil && r.ref == "" && r.needsCloudProfile() {
+	if err == nil && r.needsCloudProfile() {
 		err = r.prepareCloud(ctx)
 	}
 	if err != nil {
@@ -183,7 +183,11 @@ func (r *benchRun) needsInstructionCounts() bool {
 // needsCloudProfile reports whether any selected row uses simulated cloud latency, which requires strace.
 func (r *benchRun) needsCloudProfile() bool {
 	trial := benchRun{options: r.options, peer: r.peer}
-	return len(trial.planCloud(program{}).steps)+len(trial.planDenials(program{}).steps) > 0
+	plans := trial.planPeerComparison(program{})
+	if r.ref != "" {
+		plans = trial.planCommitComparison(program{name: r.ref}, program{name: cmp.Or(r.newer, "here")})
+	}
+	return slices.ContainsFunc(plans, func(p tablePlan) bool { return len(p.steps) > 0 && (p.name == "cloud" || p.name == "denials") })
 }
 
 // measureAndPublish measures all tables and prints the report. It publishes after each table, so an interrupted run
@@ -240,9 +244,11 @@ func (p tablePlan) runRounds(ctx context.Context, rounds int) error {
 	return nil
 }
 
-// isRowSelected reports whether a row matches -only.
+// isRowSelected reports whether a row matches -only, and belongs on the page if the run writes one.
 func (r *benchRun) isRowSelected(table, row string) bool {
-	return r.only.MatchString(table + ": " + row)
+	name := table + ": " + row
+	omitted := r.out != "" && unpublishedRows.MatchString(name)
+	return r.only.MatchString(name) && !omitted
 }
 
 // withServers starts fresh servers, runs f and kills them. With fresh servers, the spread across rounds includes

@@ -32,20 +32,22 @@ var serialStages = []string{
 
 // planCeiling plans the table that measures the serial fraction of a leader's work, and derives a shard's maximum
 // throughput on more cores (Amdahl's law).
-func (r *benchRun) planCeiling(p program) tablePlan {
+func (r *benchRun) planCeiling(programs ...program) tablePlan {
 	part := tablePlan{table: r.report.getOrAddTable(ceilingTable), rounds: 3}
 	// Both shapes have the same number of requests in flight, so their log entries can be equally large.
 	for _, shape := range []loadShape{{conns: 16 * conns, depth: 1}, {conns: conns, depth: 16}} {
 		for _, q := range []requestPair{throttleCheck, clientLibraryCheck} {
 			// Go samples 100 times a second. With less than 3 seconds, the shortest stage could get no sample.
 			j := job{request: q.stint, loadShape: shape, keys: manyKeys, duration: max(3*time.Second, 15*r.duration)}
-			row := shape.rowName(q.name)
-			if !r.isRowSelected(part.name, row) {
-				continue
+			for _, p := range programs {
+				row := shape.rowName(q.rowName(p))
+				if !r.isRowSelected(part.name, row) {
+					continue
+				}
+				part.steps = append(part.steps, step{name: row, optional: p.optional, measure: func(ctx context.Context) error {
+					return r.withServers(ctx, p.newDeployment("strict", 3).withPprof(), func(on *server) error { return r.measureCeiling(ctx, part.table, row, on, j) })
+				}})
 			}
-			part.steps = append(part.steps, step{name: row, measure: func(ctx context.Context) error {
-				return r.withServers(ctx, p.newDeployment("strict", 3).withPprof(), func(on *server) error { return r.measureCeiling(ctx, part.table, row, on, j) })
-			}})
 		}
 	}
 	return part

@@ -9,7 +9,7 @@ import (
 
 // chartFrame is the chart's SVG template. It paints its own background, so that the chart stays legible if the
 // page's theme differs from the system's.
-const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 %[1]d" width="720" height="%[1]d" role="img" aria-labelledby="title" aria-describedby="desc">
+const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 780 %[1]d" width="780" height="%[1]d" role="img" aria-labelledby="title" aria-describedby="desc">
 <title id="title">%[2]s</title>
 <desc id="desc">%[3]s</desc>
 <style>
@@ -17,10 +17,10 @@ text{font:13px system-ui,-apple-system,"Segoe UI",sans-serif;fill:#1f2328}.head{
 .back{fill:#f6f8fa}.stint{fill:#218bff}.peer{fill:#9ea7b3}.axis{stroke:#818b98;fill:none}.spread{stroke:#1f2328}
 @media (prefers-color-scheme:dark){text{fill:#f0f6fc}.small{fill:#b7bdc8}.back{fill:#212830}.peer{fill:#6e7681}.spread{stroke:#f0f6fc}}
 </style>
-<rect class="back" width="720" height="%[1]d" rx="8"/>
+<rect class="back" width="780" height="%[1]d" rx="8"/>
 <text class="head title" x="16" y="28">%[2]s</text>
 <text class="small" x="16" y="46">%[4]s Medians and quartiles; each panel has its own scale.</text>
-<text x="160" y="76">Requests/s (higher is better)</text><text x="440" y="76">Server CPU, µs/request (lower is better)</text>
+<text x="220" y="76">Requests/s (higher is better)</text><text x="500" y="76">Server CPU, µs/request (lower is better)</text>
 %[5]s</svg>
 `
 
@@ -38,14 +38,14 @@ func renderResultsChart(t *table, title, caption string) string {
 		fmt.Fprintf(&body, `<text class="head" x="16" y="%d">%s</text>`+"\n", y-8, group.name)
 		var rows []string
 		for _, row := range t.rows {
-			if name, ok := strings.CutSuffix(row, rowName("", group.depth)); ok && name != floorName {
+			if name, ok := strings.CutSuffix(row, rowName("", group.depth)); ok {
 				fmt.Fprintf(&body, `<text x="16" y="%d">%s</text>`+"\n", y+len(rows)*barPitch+13, html.EscapeString(name))
 				fmt.Fprintf(&desc, "%s, %s: %s requests/s, %s µs of CPU. ", group.name, name, formatNumber(t.series(row, rateColumn).median()), formatNumber(t.series(row, cpuColumn).median()))
 				rows = append(rows, row)
 			}
 		}
-		renderBarPanel(&body, t, rows, rateColumn, 160, y)
-		renderBarPanel(&body, t, rows, cpuColumn, 440, y)
+		renderBarPanel(&body, t, rows, rateColumn, 220, y)
+		renderBarPanel(&body, t, rows, cpuColumn, 500, y)
 		y += len(rows)*barPitch + 52
 	}
 	return fmt.Sprintf(chartFrame, y-22, html.EscapeString(title), html.EscapeString(desc.String()), html.EscapeString(caption), body.String())
@@ -64,7 +64,7 @@ func renderBarPanel(b *strings.Builder, t *table, rows []string, column string, 
 	fmt.Fprintf(b, `<g transform="translate(%d %d)">`+"\n", x, y)
 	for i, row := range rows {
 		class := "peer"
-		if strings.HasPrefix(row, stintThrottle) {
+		if strings.HasPrefix(row, "stint") {
 			class = "stint"
 		}
 		s, top := t.series(row, column), i*barPitch

@@ -115,9 +115,13 @@ func (r *benchRun) planCloud(p program) tablePlan {
 	allowed := throttle.forBuiltInGenerator("")
 	limiter := r.replicatedLimiterSubjects()[0]
 	limiter.deployment = limiter.withCloudLatency()
-	return r.planRequestTable("cloud", 5, fewKeys, 3*r.duration, []loadShape{openLoopShape(3000), pipelinedShapes(1)[0]}, []subject{
+	return r.planCloudLoads([]subject{
 		{name: stintThrottle, deployment: p.newDeployment("strict", 3).withCloudLatency(), request: allowed},
 		limiter,
 		{name: floorName, deployment: noOpBaseline.withCloudLatency(), request: allowed},
 	})
+}
+
+func (r *benchRun) planCloudLoads(subjects []subject) tablePlan {
+	return r.planRequestTable("cloud", 5, fewKeys, 3*r.duration, []loadShape{openLoopShape(3000), pipelinedShapes(1)[0]}, subjects)
 }

@@ -24,7 +24,7 @@ func TestEveryHopInTheCloudPassesTheProxy(t *testing.T) {
 }
 
 func TestOnlyTheCloudProfileNeedsStrace(t *testing.T) {
-	for only, want := range map[string]bool{"": true, "cloud": true, "denials:.*stale": true, "results,cluster,memory,shards": false} {
+	for only, want := range map[string]bool{"": false, "cloud": true, "denials:.*stale": true, "results,cluster,memory,shards": false} {
 		o, err := parseOptions([]string{"-only", only})
 		if got := (&benchRun{options: o}).needsCloudProfile(); err != nil || got != want {
 			t.Errorf("-only %q: %v, %v", only, got, err)

@@ -53,7 +53,7 @@ type job struct {
 	duration time.Duration
 	round    int   // seeds an open loop, so that all subjects of a round get the same schedule
 	n        int64 // request count, for callgrind runs and for redis-benchmark, which cannot run for a duration
-	tls      bool  // whether redis-benchmark uses TLS and the password
+	tls      bool  // whether to use TLS and the password
 
 	followers []string // addresses that share the built-in generator's connections with the leader
 }
@@ -67,8 +67,13 @@ type jobResult struct {
 
 // runBuiltInGenerator sends the job with package load.
 func (j job) runBuiltInGenerator(ctx context.Context, addr string) (jobResult, error) {
-	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Denial: j.denial, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration,
-		MoreAddrs: j.followers, Rate: float64(j.rate), Seed: uint64(j.rate<<16 + j.round)})
+	c := load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Denial: j.denial, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration,
+		MoreAddrs: j.followers, Rate: float64(j.rate), Seed: uint64(j.rate<<16 + j.round)}
+	if j.tls {
+		c.TLS = clientTLS
+		c.Password = password
+	}
+	m, err := load.Run(ctx, c)
 	if err != nil {
 		return jobResult{}, err
 	}

@@ -26,8 +26,8 @@ const (
 	longText      = 4000 // bytes
 )
 
-// publishedPatterns begins with the baseline of the ratios.
-var publishedPatterns = []patternCase{
+// usualPatterns begins with the baseline of the ratios.
+var usualPatterns = []patternCase{
 	{"one rule", 0, "", usualURI, usualAgent},
 	{"100 path templates", 100, templateMatch, usualURI, usualAgent},
 	{"100 header wildcards", 100, agentMatch, usualURI, usualAgent},

@@ -50,20 +50,13 @@ func (r *benchRun) planPeerComparison(p program) []tablePlan {
 // most.
 func (r *benchRun) planPublished(p program) []tablePlan {
 	return []tablePlan{
-		r.planResults(p),
-		r.planTLS(p),
 		r.planDurability(p),
 		r.planScale(p),
 		r.planCluster(p),
 		r.planClusterCost(p),
-		r.planCeiling(p),
-		r.planCloud(p),
 		r.planWorstCaseTable("failover", 7, measureFailover, subject{name: stintCluster, deployment: p.newDeployment("strict", 3)}),
 		r.planMemory(p),
 		r.planCheckCost(p),
-		r.planTwoLimits(p),
-		r.planHighlights(p),
-		r.planPatterns(publishedPatterns, p),
 		r.planExternalTable("gateways", ".ci/gateways", "--measure"),
 		r.planClients("middleware", "middleware", 9),
 	}
@@ -84,6 +77,12 @@ func (r *benchRun) planExtras(p program) []tablePlan {
 		return subjects
 	}
 	return []tablePlan{
+		r.planResults(p),
+		r.planTLS(p),
+		r.planCloud(p),
+		r.planCeiling(p),
+		r.planTwoLimits(p.twoLimitsSubject("stint"), subject{name: r.peer.name, deployment: r.peer.newDeployment("everysec", 1), request: luaTwoLimits}),
+		r.planPatterns(usualPatterns, p),
 		r.planRequestTable("commands", 3, fewKeys, r.duration, pipelinedShapes(16), pairs(commands)),
 		r.planRequestTable("limiters", 3, fewKeys, r.duration, pipelinedShapes(1, 16), pairs(libraries)),
 		r.planSortedSets(15, subject{name: "stint", deployment: stint}, subject{name: r.peer.name, deployment: redis}),
@@ -204,6 +203,12 @@ func (r *benchRun) planCommitComparison(old, p program) []tablePlan {
 		}
 		return subjects
 	}
+	with := func(change func(deployment) deployment, subjects []subject) []subject {
+		for i, s := range subjects {
+			subjects[i].deployment = change(s.deployment)
+		}
+		return subjects
+	}
 	engine := tablePlan{table: r.report.getOrAddTable("engine"), rounds: 5}
 	for _, each := range []program{p, old} {
 		if r.isRowSelected(engine.name, each.name) {
@@ -216,6 +221,10 @@ func (r *benchRun) planCommitComparison(old, p program) []tablePlan {
 	allowed := throttle.forBuiltInGenerator("")
 	return []tablePlan{
 		r.planRequestTable("results", 36, manyKeys, r.duration, pipelinedShapes(1, 16, 64), both("none", 1, requestPair{name: "THROTTLE", stint: allowed})),
+		r.planRequestTable(tlsTable, 9, manyKeys, 3*r.duration, pipelinedShapes(1, 16), with(deployment.withTLS, both("none", 1, requestPair{name: "THROTTLE", stint: allowed}))),
+		r.planCloudLoads(with(deployment.withCloudLatency, both("strict", 3, requestPair{name: "three nodes", stint: allowed}))),
+		r.planCeiling(p, old),
+		r.planTwoLimits(p.twoLimitsSubject(p.name), old.twoLimitsSubject(old.name)),
 		r.planRequestTable("durability", 5, manyKeys, 3*r.duration, pipelinedShapes(1, 16), both("strict", 3,
 			requestPair{name: "three nodes", stint: allowed},
 			requestPair{name: "three nodes denied", stint: deniedThrottle},
@@ -227,7 +236,7 @@ func (r *benchRun) planCommitComparison(old, p program) []tablePlan {
 		r.planInstructionCounts(p, old),
 		r.planSortedSets(15, subject{name: p.name, deployment: p.newDeployment("none", 1)}, subject{name: old.name, deployment: old.newDeployment("none", 1)}),
 		r.planStepPerSubject("memory", 2, measureMemory, both("interval", 1, requestPair{name: "THROTTLE", stint: throttle})...),
-		r.planPatterns(slices.Concat(publishedPatterns, extremePatterns()), old, p),
+		r.planPatterns(slices.Concat(usualPatterns, extremePatterns()), old, p),
 		r.planStartup(p, old),
 		engine,
 	}

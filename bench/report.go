@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,10 +17,13 @@ const publishedDir, pageName = "docs", "benchmarks.md"
 
 var (
 	// publishedNames lists the tables of the published page. The page has a marked section for each, and one for
-	// "setup".
-	publishedNames = []string{"results", tlsTable, "durability", scaleTable, "cluster", clusterCostTable, ceilingTable, "cloud", "failover", "memory", checkCostTable, twoLimitsTable, highlightsTable, patternsTable, "gateways", "middleware"}
+	// "setup" and "headline".
+	publishedNames = []string{"durability", scaleTable, "cluster", clusterCostTable, "failover", "memory", checkCostTable, "gateways", "middleware"}
+	// unpublishedRows matches the rows of those tables that only a printed run measures.
+	unpublishedRows = regexp.MustCompile(`^durability: .* always, Lua|^scale: (scrape|50 INFOs|TLS)|^cluster: .*(Lua| -c 1 )`)
 	// extraNames lists the tables that must be requested with -only. They are printed but not published.
-	extraNames = []string{"commands", "limiters", "zset", loopsTable, "flood", pollsTable, "denials", snapshotTable, "shards", "limitall", "move", historyTable,
+	extraNames = []string{"results", tlsTable, "cloud", ceilingTable, twoLimitsTable, patternsTable,
+		"commands", "limiters", "zset", loopsTable, "flood", pollsTable, "denials", snapshotTable, "shards", "limitall", "move", historyTable,
 		"receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "clients"}
 	// commitNames lists the tables that exist only with -ref.
 	commitNames = []string{"start", "engine", instructionsTable}
@@ -89,7 +93,7 @@ func (r *report) renderPage() (string, error) {
 	parts := map[string]string{"setup": r.setup}
 	for _, name := range publishedNames {
 		t := r.getOrAddTable(name)
-		parts[name] = t.renderMarkdown()
+		parts[name] = t.renderForPage()
 		if !t.finished {
 			parts[name] = notMeasured + " Run `make bench ARGS='-only " + name + "'`.\n"
 		}
@@ -104,12 +108,15 @@ func (r *report) renderPage() (string, error) {
 			page = next
 		}
 	}
-	return page, nil
+	return replaceMarkedSection(page, "headline", renderHeadline(page))
 }
+
+func beginMarker(name string) string { return "<!-- make bench: " + name + " -->" }
+func endMarker(name string) string   { return "<!-- end: " + name + " -->" }
 
 // replaceMarkedSection replaces the text between the named section's begin and end markers.
 func replaceMarkedSection(page, name, text string) (string, error) {
-	begin, end := "<!-- make bench: "+name+" -->", "<!-- end: "+name+" -->"
+	begin, end := beginMarker(name), endMarker(name)
 	head, rest, _ := strings.Cut(page, begin)
 	_, tail, ok := strings.Cut(rest, end)
 	if !ok {
@@ -133,8 +140,8 @@ func (r *report) publish(dir string) error {
 	}
 	files := map[string]string{filepath.Join(dir, pageName): page}
 	measured := func(name string) bool { return r.includesTable(name) && r.getOrAddTable(name).finished }
-	if measured("results") {
-		files[filepath.Join(dir, "benchmarks.svg")] = renderResultsChart(r.getOrAddTable("results"), r.title, r.caption)
+	if measured("durability") {
+		files[filepath.Join(dir, "benchmarks.svg")] = renderResultsChart(r.getOrAddTable("durability"), r.title, r.caption)
 	}
 	if measured("failover") {
 		files[filepath.Join(dir, "failover.svg")] = renderFailoverChart(r.getOrAddTable("failover").series(stintCluster, killedColumn).median())
@@ -180,10 +187,10 @@ func (r *benchRun) recordEnvironment() {
 		if !r.peer.increx {
 			setup += "\n- " + peer + " has no `INCREX`, so those rows are left out"
 		}
-		r.report.title = "stint and " + peer + ", one node, no persistence"
+		r.report.title = "stint and " + peer + ", one node"
 		r.report.caption = fmt.Sprintf("%s, %d connections, %s keys, %d shared cores.", filepath.Base(r.peer.benchmark), conns, formatNumber(manyKeys), runtime.NumCPU())
 	}
-	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement, unless a section says otherwise\n", conns, r.duration)
+	r.report.setup = setup + "\n"
 }
 
 // commandOutput returns a command's trimmed standard output, or "" if the command cannot be run.

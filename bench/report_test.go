@@ -45,8 +45,6 @@ func measured(t *testing.T) *benchRun {
 				cpu = 2
 			} else if strings.Contains(row, "CHECK") {
 				cpu = 4
-			} else if strings.Contains(row, floorName) {
-				cpu = 0.5
 			}
 			p.add(row, rateColumn, 1000/cpu)
 			p.add(row, cpuColumn, cpu)
@@ -63,18 +61,20 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := read(t, pageName)
-	for _, want := range []string{"- an abacus", "| Redis INCR -P 16 | 500 | 2.00 | 0.50 |", "| CHECK of 2 -P 16 | 250 | 4.00 | 4.00 | <!-- end: check-cost",
-		"| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 0.50 |", "| 32 (max 32) |", "| Redis always, Lua bucket -P 1 | 500 | 2.00 | 0.50 |",
-		"| floor -P 16 | 2k | 0.50 | – |", "| Redis Lua bucket at 3k/s | 500 | 2.00 | 0.50 |"} {
+	for _, want := range []string{"- an abacus", "| Redis everysec, INCR -P 16 | 500 | 2.00 | 0.50 |", "| CHECK of 2 -P 16 | 250 | 4.00 | 4.00 | <!-- end: check-cost",
+		"| 32 (max 32) |", "| stint THROTTLE -P 16 | 1k | 1.00 |", "| one node | `INCR`, no persistence | 0.50 |", "`appendfsync always` | – |"} {
 		if !strings.Contains(strings.Join(strings.Fields(page), " "), want) {
 			t.Errorf("the page lacks %q", want)
 		}
 	}
-	if lines, err := os.ReadFile(commandsDir + "/results.txt"); err != nil || !strings.Contains(string(lines), "--port 7001 --save ''") {
+	if lines, err := os.ReadFile(commandsDir + "/durability.txt"); err != nil || !strings.Contains(string(lines), "--port 7001 --save ''") {
 		t.Errorf("command lines: %s, %v", lines, err)
 	}
 	if strings.Contains(page, "INCREX -P") {
 		t.Error("the page has rows for a command that the peer lacks")
+	}
+	if strings.Contains(page, "-c 1 -P 1") {
+		t.Error("the page has unpublished rows")
 	}
 	r.report.only, r.report.setup = []string{"memory"}, "- tomorrow\n- an abacus\n"
 	if !r.report.canUpdatePublishedPage() {
@@ -92,7 +92,7 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	if err := xml.Unmarshal([]byte(read(t, "benchmarks.svg")), &svg); err != nil || svg.Title != r.report.title {
 		t.Errorf("title %q, %v", svg.Title, err)
 	}
-	const bars = "{216} {108} {108} {108} {216} {216}"
+	const bars = "{216} {108} {108} {108} {216} {108} {216} {216} {216} {108}"
 	if got := fmt.Sprint(svg.Bars); got != "["+bars+" "+bars+"]" {
 		t.Errorf("the bars are not in proportion: %s", got)
 	}
@@ -110,8 +110,8 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 func TestOnlyAStandardRunIsPublished(t *testing.T) {
 	t.Chdir("..")
 	for args, want := range map[string]string{
-		"": publishedDir, "-peer x": publishedDir, "-short -out x": "x", "-only cloud,memory": publishedDir,
-		"-short": "", "-only flood": "", "-only cloud,zset": "", "-only results:.*INCR": "", "-only cloud -short": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
+		"": publishedDir, "-peer x": publishedDir, "-short -out x": "x", "-only failover,memory": publishedDir,
+		"-short": "", "-only flood": "", "-only failover,zset": "", "-only results:.*INCR": "", "-only failover -short": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
 	} {
 		if o, err := parseOptions(strings.Fields(args)); err != nil || o.out != want {
 			t.Errorf("%q writes to %q, %v", args, o.out, err)
@@ -128,7 +128,7 @@ func TestFinishedTablesOutliveAFailureOrAnInterruption(t *testing.T) {
 	for end, want := range map[string][]string{
 		"interrupted": {"cluster"},
 		"failed":      {"cluster", "memory"},
-		"complete":    {"cluster", "cloud", "memory"},
+		"complete":    {"cluster", "durability", "memory"},
 	} {
 		t.Run(end, func(t *testing.T) {
 			r := measured(t)
@@ -137,16 +137,16 @@ func TestFinishedTablesOutliveAFailureOrAnInterruption(t *testing.T) {
 			defer cancel()
 			measure := func(_ context.Context, _ *benchRun, to *table, s subject) error {
 				to.add(s.name, rateColumn, 1)
-				if to.name == "cloud" && end == "failed" {
+				if to.name == "durability" && end == "failed" {
 					return errors.New(end)
 				}
-				if to.name == "cloud" && end == "interrupted" {
+				if to.name == "durability" && end == "interrupted" {
 					cancel()
 				}
 				return nil
 			}
 			var parts []tablePlan
-			for _, name := range []string{"cluster", "cloud", "memory"} {
+			for _, name := range []string{"cluster", "durability", "memory"} {
 				parts = append(parts, r.planStepPerSubject(name, 1, measure, subject{name: "row of " + name}))
 			}
 			if err := r.measureAndPublish(ctx, parts); (err == nil) != (end == "complete") {
@@ -186,12 +186,12 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 				marker, _, _ := strings.Cut(text, " -->")
 				table, marked := strings.CutPrefix(marker, "make bench: ")
 				own := marked && table == name
-				if own != (text != old[i]) {
+				if own != (text != old[i]) && table != "headline" {
 					t.Errorf("rewritten: %v: %.100s", !own, text)
 				}
 			}
 			charts, _ := filepath.Glob(filepath.Join(publishedDir, "*.svg"))
-			if want := map[string]string{"results": "docs/benchmarks.svg", "failover": "docs/failover.svg"}[name]; strings.Join(charts, " ") != want {
+			if want := map[string]string{"durability": "docs/benchmarks.svg", "failover": "docs/failover.svg"}[name]; strings.Join(charts, " ") != want {
 				t.Errorf("charts: %v", charts)
 			}
 		})
@@ -202,7 +202,7 @@ func TestFlagsChooseTheTables(t *testing.T) {
 	for args, want := range map[string][]string{
 		"":                                       publishedNames,
 		"-only " + strings.Join(extraNames, ","): extraNames,
-		"-ref main":                              {"results", "durability", "failover", "commands", "limiters", checkCostTable, instructionsTable, "zset", "memory", patternsTable, "start", "engine"},
+		"-ref main":                              {"results", tlsTable, "cloud", ceilingTable, twoLimitsTable, "durability", "failover", "commands", "limiters", checkCostTable, instructionsTable, "zset", "memory", patternsTable, "start", "engine"},
 		"-ref main -only instructions":           {instructionsTable},
 	} {
 		o, err := parseOptions(strings.Fields(args))
@@ -243,13 +243,22 @@ func TestTheReadmeNamesEveryTableOnRequest(t *testing.T) {
 func TestEveryPublishedTableIsMeasured(t *testing.T) {
 	t.Chdir("..")
 	parts := regexp.MustCompile(`(?s)<!-- make bench: (\S+) -->(.*?)<!-- end`).FindAllStringSubmatch(read(t, pageName), -1)
-	if want := 1 + len(publishedNames); len(parts) != want {
+	if want := 2 + len(publishedNames); len(parts) != want {
 		t.Errorf("the page has %d parts, want %d", len(parts), want)
 	}
 	for _, m := range parts {
 		if (m[1] == "setup" && strings.Contains(m[2], "-dirty")) || (m[1] != "setup" && !strings.Contains(m[2], "\n| ")) {
 			t.Errorf("%s: %s", m[1], m[2])
 		}
+	}
+}
+
+func TestThePageAndTheReadmeLeadWithTheTablesFigures(t *testing.T) {
+	t.Chdir("..")
+	page := read(t, pageName)
+	want := renderHeadline(page)
+	if strings.Contains(want, "–") || !strings.Contains(page, want) || !strings.Contains(read(t, "../README.md"), want) {
+		t.Errorf("the page and README.md must have this table, with five figures:\n%s", want)
 	}
 }
 

@@ -125,7 +125,18 @@ func formatNumber(v float64) string {
 }
 
 // renderMarkdown returns the table in Markdown, or "" if there is nothing to show.
-func (t *table) renderMarkdown() string {
+func (t *table) renderMarkdown() string { return t.render(series.String) }
+
+// renderForPage is like renderMarkdown, but shows quartiles only for ratios.
+func (t *table) renderForPage() string {
+	return t.render(func(s series) string { return formatNumber(s.median()) })
+}
+
+// render formats measured values with formatValue, unless the table has a format of its own.
+func (t *table) render(formatValue func(series) string) string {
+	if t.format != nil {
+		formatValue = t.format
+	}
 	columns := slices.Clone(t.columns)
 	for _, r := range t.ratios {
 		columns = appendUnique(columns, r.at.column)
@@ -137,8 +148,8 @@ func (t *table) renderMarkdown() string {
 		for _, column := range columns {
 			s := t.series(row, column)
 			text := s.String()
-			if t.format != nil && len(s) > 0 {
-				text = t.format(s)
+			if t.values[cell{row, column}] != nil {
+				text = formatValue(s)
 			}
 			line, measured = append(line, text), max(measured, len(s))
 		}

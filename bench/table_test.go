@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -43,5 +44,8 @@ old: does not know new
 `
 	if got := p.renderMarkdown(); got != want {
 		t.Errorf("\n%s", got)
+	}
+	if got := p.renderForPage(); !strings.Contains(got, "| 2.00 | 12.0 | 0.50 (0.50–0.50) |") {
+		t.Errorf("on the page:\n%s", got)
 	}
 }

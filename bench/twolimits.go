@@ -26,13 +26,14 @@ var (
 // twoLimitsConns can be divided evenly among three nodes.
 const twoLimitsConns = 51
 
-// planTwoLimits plans the table that compares the API guide's CHECK on one node with one script for the same limits,
-// by CPU time at equal durability.
-func (r *benchRun) planTwoLimits(p program) tablePlan {
-	subjects := []subject{
-		{name: "stint", deployment: p.newDeployment("interval", 1), request: twoLimitsCheck},
-		{name: r.peer.name, deployment: r.peer.newDeployment("everysec", 1), request: luaTwoLimits},
-	}
+// twoLimitsSubject sends the API guide's CHECK to one node with the default durability.
+func (p program) twoLimitsSubject(name string) subject {
+	return subject{name: name, deployment: p.newDeployment("interval", 1), request: twoLimitsCheck}
+}
+
+// planTwoLimits plans the table that compares the CPU time of two ways to enforce the API guide's limits.
+func (r *benchRun) planTwoLimits(ours, other subject) tablePlan {
+	subjects := []subject{ours, other}
 	column := func(s subject) string { return s.name + ", µs" }
 	plan := tablePlan{table: r.report.getOrAddTable(twoLimitsTable), rounds: 3}
 	for _, depth := range []int{1, 16} {
@@ -44,7 +45,7 @@ func (r *benchRun) planTwoLimits(p program) tablePlan {
 		for _, s := range subjects {
 			ownColumn := column(s)
 			s.name += ", " + row
-			plan.steps = append(plan.steps, step{name: s.name, measure: func(ctx context.Context) error {
+			plan.steps = append(plan.steps, step{name: s.name, optional: s.optional, measure: func(ctx context.Context) error {
 				return r.withServers(ctx, s.deployment, func(on *server) error {
 					cpu, err := r.measureTwoLimits(ctx, plan.table, depth, s, on)
 					if err == nil {
@@ -55,7 +56,7 @@ func (r *benchRun) planTwoLimits(p program) tablePlan {
 			}})
 		}
 	}
-	plan.addRatioColumn(r.ratioLabel, column(subjects[0]), column(subjects[1]))
+	plan.addRatioColumn(r.ratioLabel, column(ours), column(other))
 	return plan
 }
 

@@ -51,7 +51,7 @@ class Row(NamedTuple):
     versions: list[str]
     peer_headers: tuple[str, ...] = STANDARD_HEADERS
     policy: str = FIXED_WINDOW
-    loads: tuple[str, ...] = tuple(LOADS)  # unless --loads chooses others
+    loads: tuple[str, ...] = ("1", "32", "256")  # unless --loads chooses others
     warm_ups: int = 1
 
 
@@ -60,8 +60,8 @@ ROWS = {
     "express": Row("Express", "express.mjs", {"peer": "express-rate-limit"}, ["Node.js", *EXPRESS], warm_ups=JIT_WARM_UPS),
     "hono": Row("Hono", "hono.mjs", {"peer": "hono-rate-limiter"}, ["Node.js", *HONO], warm_ups=JIT_WARM_UPS),
     "nethttp": Row("net/http", "nethttp", {"peer": "redis_rate", "pipelined": "redis_rate, `AutoPipeline`"}, [REDIS_RATE], policy=TOKEN_BUCKET),
-    "fastapi": Row("FastAPI", "fastapi_app.py", {"peer": "slowapi"}, ["Python", *FASTAPI], LEGACY_HEADERS, loads=("32", "flood")),
-    "flask": Row("Flask", "flask_app.py", {"peer": "Flask-Limiter"}, ["Python", *FLASK], LEGACY_HEADERS, loads=("32", "flood")),
+    "fastapi": Row("FastAPI", "fastapi_app.py", {"peer": "slowapi"}, ["Python", *FASTAPI], LEGACY_HEADERS, loads=("32",)),
+    "flask": Row("Flask", "flask_app.py", {"peer": "Flask-Limiter"}, ["Python", *FLASK], LEGACY_HEADERS, loads=("32",)),
 }
 
 
@@ -138,15 +138,15 @@ def format_line(row: Row, peer: str, load: Load, samples: Samples) -> str:
     rates = [sample.rate for sample in ours], [sample.rate for sample in theirs]
     overhead = ["–", "–"] if load.is_flood else format_overhead(ours, theirs, samples[load, "none"])
     p99 = format_medians([sample.p99 for sample in ours], [sample.p99 for sample in theirs], ".1f")
-    cells = [row.framework, row.peers[peer], load.name, format_medians(*rates, ",.0f"), format_ratio(*rates), *overhead, p99]
+    cells = [row.framework, row.peers[peer], load.name, format_ratio(*rates), *overhead, p99]
     return f"| {' | '.join(cells)} |"
 
 
 def measure_table(installs: Installs, parent: Path, names: list[str], peer: str, rounds: int, seconds: float, load_names: list[str]) -> Iterator[str]:
     if len(os.sched_getaffinity(0)) < 2:
         raise Failure("the middleware table needs two cores, one for the application and one for wrk and the store, but this process may use only one")
-    yield f"| rounds: {rounds} | peer | connections | requests/s | ÷ the peer | overhead, µs | ÷ the peer | p99, ms |"
-    yield "| --- " * 8 + "|"
+    yield f"| rounds: {rounds} | peer | connections | requests/s ÷ peer | overhead, µs | ratio | p99, ms |"
+    yield "| --- " * 7 + "|"
     for name in names:
         row = ROWS[name]
         commands = install_variants(installs, parent, row)
