@@ -68,7 +68,7 @@ func (c *finalityCheck) err() error {
 	switch {
 	case c.began < c.lastEnd:
 		return fmt.Errorf("ERR a period that began in %s runs until %s, so its usage can still grow: for invoices, add ENDED (stint usage --ended), "+
-			"which selects the periods that ended in %[1]s; for the usage so far, add PARTIAL (--partial)", c.query.Dates.text, formatTime(c.lastEnd))
+			"which selects the periods that ended in %[1]s; for the usage so far, omit PERIOD (--period), or add PARTIAL (--partial), which also ignores gaps", c.query.Dates.text, formatTime(c.lastEnd))
 	case c.lastEnd > 0 && c.began < c.lastEnd+int64(settlementTime):
 		return fmt.Errorf("ERR the last requests of %s may not be settled yet, so the export could bill their estimates: %s",
 			c.query.Dates.text, retryAdvice(c.lastEnd))
