@@ -210,7 +210,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 	  package=$${found%/*} target=$${found#*:}; \
 	  echo "$$package $$target"; \
 	  flags=; if [ $$package = ./server/internal/redisapi/transport ] || [ $$target = FuzzBothPaths ]; then flags='-race -fuzzminimizetime 0s'; fi; \
-	  run() { go test -vet=off $$flags -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $(TESTFLAGS) $$package >"$$log" 2>&1; }; \
+	  run() { go test -vet=off $(TOOLEXEC) $$flags -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $(TESTFLAGS) $$package >"$$log" 2>&1; }; \
 	  run || if grep -q 'context deadline exceeded' "$$log" && ! grep -q 'Failing input' "$$log"; then run; else false; fi \
 	    || { cat "$$log"; exit 1; }; \
 	  grep -vE 'elapsed: [0-9]+s, (gathering|execs)' "$$log"; \
