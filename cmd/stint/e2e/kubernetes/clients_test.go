@@ -3,12 +3,14 @@
 package kubernetes
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -33,6 +35,19 @@ func fromSidecarPage(t *testing.T, pattern string) []string {
 	return found[1:]
 }
 
+// awaitPodNames waits until the client can resolve the names that Sentinel gives out. If a node has looked for a peer
+// before that pod had an address, the cluster's DNS denies the name for 30 s.
+func (r *release) awaitPodNames(via route) {
+	r.t.Helper()
+	for ordinal := range r.replicas {
+		host := fmt.Sprintf("%s.%s-nodes.%s.svc", r.podName(ordinal), r.name, r.namespace.name)
+		r.await("the name "+host, time.Minute, func() error {
+			_, err := run(nil, via.command("resolve", host)...)
+			return err
+		})
+	}
+}
+
 func TestClients(t *testing.T) {
 	t.Parallel()
 	r := newNamespace(t).release("stint", 3)
@@ -48,6 +63,7 @@ func TestClients(t *testing.T) {
 	r.step("SentinelFromAnotherNamespace", func(t *testing.T) {
 		via := r.routeFrom(newNamespace(t))
 		via.protocol = "sentinel"
+		r.awaitPodNames(via)
 		r.underLoadVia(via, planned, changeLeader)
 	})
 

@@ -6,6 +6,7 @@
 //	client load [flags]    checks limits until its input ends, and prints a ledger.Report
 //	client flood [flags]   sends new keys until the server's memory is full
 //	client list DIR        prints the names of the files in DIR
+//	client resolve HOST    fails unless the name has an address
 package main
 
 import (
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"syscall"
@@ -31,7 +33,7 @@ func main() {
 
 func run(args []string) error {
 	if len(args) == 0 {
-		return errors.New("want idle, load, flood or list")
+		return errors.New("want idle, load, flood, list or resolve")
 	}
 	var to target
 	flags := flag.NewFlagSet(args[0], flag.ExitOnError)
@@ -65,6 +67,9 @@ func run(args []string) error {
 			}
 		}
 		return err
+	case "resolve":
+		_, err := net.DefaultResolver.LookupHost(ctx, flags.Arg(0))
+		return err
 	}
-	return fmt.Errorf("%q: want idle, load, flood or list", args[0])
+	return fmt.Errorf("%q: want idle, load, flood, list or resolve", args[0])
 }
